@@ -16,8 +16,11 @@ var defaultOrigins = map[string]int64{
 // bucket is a call of one of bucketFunctions.
 type bucket struct {
 	call             Node
-	interval, origin Node  // Without columns. origin is nil if the call has none.
-	width            int64 // In microseconds. It is set by measure.
+	interval, origin Node // Without columns. origin is nil if the call has none.
+
+	// These are set by measure.
+	value *boundValue
+	width int64 // In microseconds.
 }
 
 // bucket returns nil if n is not a bucket with a constant width and origin.
@@ -47,13 +50,16 @@ func (p *pruner) measure(b *bucket) bool {
 	if b == nil {
 		return true
 	}
-	expr := b.widthNode()
-	key := keyOf(b.call, expr)
-	if p.widths[key] == nil {
-		p.widths[key] = p.compute(&boundValue{expr: expr})
+	if b.value == nil {
+		expr := b.widthNode()
+		key := keyOf(b.call, expr)
+		if p.widths[key] == nil {
+			p.widths[key] = p.compute(&boundValue{expr: expr})
+		}
+		b.value = p.widths[key]
 	}
-	if known := p.widths[key].known; known != nil {
-		b.width = *known
+	if b.value.known != nil {
+		b.width = *b.value.known
 	}
 	return 0 < b.width && b.width < maxAdjustable
 }

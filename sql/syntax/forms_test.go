@@ -112,6 +112,7 @@ func TestBoundsOutsideGroupsAndUnions(t *testing.T) {
 		"SELECT job, time, max(value) FROM t GROUP BY ALL":                                           "t Mar1..",
 		"SELECT time_bucket('1 week', time) AS time, max(value) FROM t GROUP BY 1":                   "t Mar2..",
 		"SELECT time::date AS time FROM (SELECT date_trunc('week', time) AS time FROM t) GROUP BY 1": "t Mar2..",
+		"SELECT time_bucket('5 hours', time) AS time FROM (SELECT time::date AS time FROM t)":        "t",
 		"SELECT max(time) AS time FROM t GROUP BY job":                                               "t",
 		"SELECT time FROM t GROUP BY CUBE (time)":                                                    "t",
 		"SELECT time FROM t GROUP BY GROUPING SETS ((time), ())":                                     "t",
@@ -133,6 +134,7 @@ func TestBoundsOutsideGroupsAndUnions(t *testing.T) {
 	for text, want := range map[string]string{
 		"WITH c(x) AS (SELECT job FROM t UNION ALL SELECT k FROM u) FROM c WHERE x = 'a' UNION ALL FROM c WHERE x = 'b'": "t job=a|b, u k=a|b",
 		"WITH RECURSIVE c AS (SELECT time FROM t UNION ALL SELECT u.time FROM c, u) FROM c" + sinceMarch:                 "t, u",
+		"FROM (SELECT time::date AS d FROM t) WHERE d = '2026-03-01 13:00:00'":                                           "t Mar1..Mar2",
 		"FROM (SELECT job, max(value) FROM t GROUP BY job) WHERE job = 'a'":                                              "t job=a",
 		"FROM (SELECT job, max(time) FROM t GROUP BY job) WHERE job = 'a'":                                               "t",
 		"FROM (SELECT time::date AS d FROM t) JOIN u ON d = u.time WHERE u.time = '2026-03-01'":                          "t, u Mar1..Mar1",

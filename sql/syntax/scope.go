@@ -74,13 +74,7 @@ type column struct {
 
 	branches []*column    // Of the own column of a UNION ALL, in place of source.
 	value    Node         // An expression without columns, which it equals in every row.
-	rounded  *roundedTime // It is computed from a time. The ranges of its constraints are those of that time.
-}
-
-// roundedTime is an item of a select list that timeOperand can read, such as time::date.
-type roundedTime struct {
-	in   *selection
-	item Node
+	rounded  *timeOperand // It is computed from a time. The ranges of its constraints are those of that time.
 }
 
 var untraced = &column{}
@@ -302,7 +296,7 @@ func (a *analysis) itemColumn(s *selection, position int, item Node) *column {
 	if value := a.constant(s, item); value != nil {
 		c = &column{value: value, number: len(a.columns)}
 	} else if t := a.timeOperand(s, item); t != nil {
-		c = &column{source: t.column, rounded: &roundedTime{s, item}, number: len(a.columns)}
+		c = &column{source: t.column, rounded: t, number: len(a.columns)}
 	}
 	a.columns[key] = c
 	return c

@@ -1,7 +1,6 @@
 package syntax
 
 import (
-	"cmp"
 	"encoding/json"
 	"math"
 	"slices"
@@ -70,9 +69,9 @@ func (a *analysis) between(t *timeOperand, lower, upper Node, exclusive bool) ne
 type timeOperand struct {
 	in     *selection // Where it is written.
 	column *column    // Of that SELECT.
-	bucket *bucket
-	units  []string // Of the truncations, the outermost first.
-	types  []string // The types that it may have, other than TIMESTAMPTZ.
+	bucket *bucket    // Only of time itself, because a bucket of a date is rounded again, to a date.
+	units  []string   // Of the truncations, the outermost first.
+	types  []string   // The types that it may have, other than TIMESTAMPTZ.
 	// slack is the most by which time zones can move its value. It is 0 if it is computed in UTC.
 	slack int64
 }
@@ -89,23 +88,8 @@ var longest = map[string]int64{
 func (a *analysis) timeOperand(s *selection, n Node) *timeOperand {
 	t := &timeOperand{in: s}
 	usesZone := false
-	for a.spend(1) {
-		if n.Str("class") == "COLUMN_REF" {
-			col := a.resolve(s.from, n)
-			t.column = cmp.Or(t.column, col)
-			if col.rounded != nil {
-				s, n = col.rounded.in, col.rounded.item
-				continue
-			}
-			if !col.isTime() {
-				return nil
-			}
-			if usesZone && a.clock.Zone != "" {
-				t.slack += zoneSlack
-			}
-			return t
-		}
-		if t.bucket != nil { // A bucket of another type can be rounded again, to that type.
+	for n.Str("class") != "COLUMN_REF" {
+		if n == nil || t.bucket != nil {
 			return nil
 		}
 		if t.bucket = a.bucket(s, n); t.bucket != nil {
@@ -113,11 +97,23 @@ func (a *analysis) timeOperand(s *selection, n Node) *timeOperand {
 		} else {
 			usesZone, n = true, a.unwrap(t, n)
 		}
-		if n == nil {
-			break
-		}
 	}
-	return nil
+	if usesZone && a.clock.Zone != "" {
+		t.slack += zoneSlack
+	}
+	t.column = a.resolve(s.from, n)
+	if t.column.isTime() {
+		return t
+	}
+	inner := t.column.rounded
+	if inner == nil || t.bucket != nil || !a.spend(len(inner.units)) {
+		return nil
+	}
+	t.bucket, t.units, t.slack = inner.bucket, append(t.units, inner.units...), t.slack+inner.slack
+	if len(inner.types) > len(t.types) { // The longer list includes the other.
+		t.types = inner.types
+	}
+	return t
 }
 
 // unwrap adds a cast, date_trunc or AT TIME ZONE to t, and returns its operand. It returns nil if n is something else.
