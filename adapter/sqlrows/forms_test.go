@@ -35,10 +35,12 @@ var forms = []struct {
 		"<period> SELECT time, pod FROM @a, period WHERE time >= since AND <operand> < period.since + <width>",
 		"<period> SELECT time, pod FROM period <join> @a ON <operand> <op> since",
 		"<period> SELECT time, pod FROM @a <join> period ON pod = <pod> WHERE time <op> coalesce(since, <at>)",
+		"<period> SELECT time, pod FROM @a WHERE time >= coalesce((SELECT since FROM period <empty>), '2020-01-01')",
 		"WITH other AS (SELECT <at> AS time) SELECT time, pod FROM @m WHERE time <op> (SELECT time FROM other)",
 	}},
 	{"buckets", []string{
 		"SELECT time, pod FROM @a WHERE <bucket> <op> <at>",
+		"SELECT time, pod FROM @a WHERE time_bucket('1 month', time) = '2025-10-01 00:00:00+00'",
 		"SELECT time, pod FROM @a WHERE <bucket> BETWEEN <at> AND <at> + <width>",
 		"SELECT time, pod FROM @a WHERE <bucket> <op> time_bucket(<width>, <at>) AND <label>",
 	}},
@@ -52,18 +54,23 @@ var forms = []struct {
 	{"equalities in WHERE", []string{
 		"SELECT <pair> FROM @a x, @b y WHERE <key> AND <filter x.>",
 		"SELECT <pair> FROM @a x <join> @b y ON x.zone = y.zone WHERE <key> AND <filter y.>",
+		"SELECT <pair> FROM @a x, @b y WHERE x.pod = y.pod AND x.time <op> y.time AND x.time::date = '#'",
 		"SELECT <pair> FROM @a x, @b y WHERE x.time = y.time AND x.pod IS NOT DISTINCT FROM y.pod AND <filter x.>",
 	}},
 	{"GROUP BY", []string{
+		"SELECT * FROM (SELECT time, zone, count(*) FROM @a GROUP BY time, zone) g WHERE <bound>",
 		"SELECT * FROM (SELECT time, pod, zone, count(*) FROM @a GROUP BY <groups>) g WHERE <filter>",
 		"SELECT * FROM (SELECT <operand> AS t, zone, count(*), max(time) FROM @a GROUP BY 1, <zones>) g WHERE t <op> <at>",
 		"SELECT * FROM (SELECT y.pod, y.zone, count(*) FROM @a x <join> @b y ON <key> GROUP BY 1, 2 HAVING count(*) > 1) g WHERE <label>",
+		"SELECT * FROM (SELECT pod, zone, count(*) FROM @a GROUP BY <rollup>) g WHERE zone IS DISTINCT FROM 'a'",
+		"SELECT * FROM (SELECT pod, max(time) FROM @a GROUP BY pod) g WHERE pod LIKE <pod>",
 		"SELECT * FROM (SELECT pod, zone, max(time) AS time FROM @a GROUP BY pod, zone) g WHERE <filter>",
-		"SELECT * FROM (SELECT time, row_number() OVER (ORDER BY time) FROM @a GROUP BY time) g WHERE <bound>",
+		"SELECT * FROM (SELECT time, row_number() OVER (ORDER BY time) FROM @a GROUP BY time) g WHERE time >= <at>",
 	}},
 	{"UNION ALL", []string{
 		"SELECT * FROM (SELECT time, pod, zone FROM @a <union> <branch>) u WHERE <filter>",
 		"WITH u AS (SELECT time, pod, zone FROM @a UNION ALL <branch>) SELECT * FROM u WHERE <filter> UNION ALL SELECT * FROM u WHERE <filter>",
+		"SELECT * FROM (SELECT pod, zone FROM @a UNION ALL BY NAME SELECT zone, pod FROM @b) u WHERE pod = 'web-0'",
 		"SELECT time, pod FROM (SELECT * FROM @m UNION ALL SELECT * FROM @other) u WHERE <bound>",
 	}},
 	{"table functions", []string{
@@ -130,6 +137,8 @@ var fragments = map[string][]string{
 	"key":    {"x.time = y.time", "x.pod = y.pod", "x.time = y.time AND y.pod = x.pod"},
 	"pair":   {"x.time AS xt, x.pod AS xp, y.time AS yt, y.pod AS yp"},
 	"groups": {"time, pod, zone", "1, 2, 3", "ROLLUP (time, pod, zone)", "GROUPING SETS ((time, pod), (zone))"},
+	"rollup": {"ROLLUP (pod, zone)", "pod, CUBE (zone)", "GROUPING SETS ((pod, zone), ())"},
+	"empty":  {"WHERE false", "LIMIT 0", "OFFSET 1"},
 	"zones":  {"zone", "zone", "CUBE (zone)"},
 	"union":  {"UNION ALL", "UNION ALL", "UNION ALL", "UNION ALL BY NAME", "EXCEPT ALL"},
 	"branch": {
