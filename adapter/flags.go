@@ -88,7 +88,7 @@ func newCommandLine() *commandLine {
 	c.app.VersionFlag.Help("Print the version and exit.")
 	setUpHelp(c.app)
 	c.run = c.app.Command("run", "Run the server. This is the default command.").Default()
-	c.checkConfig = c.app.Command("check-config", "Validate the configuration without starting the server. Checks the configuration file, --web.config.file and any server flags that you pass. Without --connect, a missing password, secret key or cluster certificate file is only a warning.")
+	c.checkConfig = c.app.Command("check-config", "Validate the configuration without starting the server. It also checks the server flags that you pass. Without --connect, a missing password, secret key or cluster certificate file is only a warning.")
 	c.checkConfig.Arg("file", "Configuration file to check. Equivalent to --config.file.").StringVar(&c.checkedFile)
 	c.checkConfig.Flag("connect", "Also test the connections to the catalog and the bucket, without modifying them, and warn about OpenID Connect issuers that cannot be used.").BoolVar(&c.connect)
 	c.checkHealth = c.health.register(c.app)
@@ -97,16 +97,16 @@ func newCommandLine() *commandLine {
 	c.printConfig.Flag("comments", "Add a comment that describes each key.").BoolVar(&c.printed.Comments)
 	c.printConfig.Flag("docs", "Print the configuration reference as Markdown instead.").BoolVar(&c.docs)
 	c.fsck = c.app.Command("fsck", "Check the data of a stopped node for corruption. Compares the catalog with the stored objects, verifies checksums and the WAL, and looks for overlapping files. Exits with status 1 if it finds a problem.")
-	c.fsck.Flag("orphans", "Also report orphans: objects that the catalog does not reference. They are harmless leftovers of interrupted work, and a running node deletes them after a few days (see collection.orphan_age). This changes the catalog, so a copy takes over the bucket as a node would.").BoolVar(&c.orphans)
+	c.fsck.Flag("orphans", "Also report orphans: objects that the catalog does not reference. A running node deletes them after a few days. This changes the catalog, so a copy takes over the bucket as a node would.").BoolVar(&c.orphans)
 	c.compact = c.app.Command("compact", "Compact the data of a stopped node. Runs retention, compaction and garbage collection until no work is left, then prints a summary.")
 	c.compact.Flag("plan", "Dry run: print the compaction jobs, the retention cutoffs with the files that they affect, and the objects due for deletion. Follow-up jobs and max_share limits are not evaluated.").BoolVar(&c.plan)
 	c.compact.Flag("override-retention", "Apply this command's retention and downsampling settings even if the node last ran with different ones, without waiting for retention.delay or a confirmation. This can permanently delete samples that the node would retain.").BoolVar(&c.override)
-	c.migrate = c.app.Command("migrate-storage", "Copy a stopped node's data to another bucket or catalog. Copies the files and the catalog to the locations in --config.file and verifies them. The source is left in place. If the command is interrupted, run it again.")
+	c.migrate = c.app.Command("migrate-storage", "Copy a stopped node's data to another bucket or catalog. The destination is set in --config.file, and the source is left in place. If the command is interrupted, run it again.")
 	c.migrate.Flag("from", "Configuration file that specifies the source bucket and catalog. By default, both are in the data directory.").PlaceHolder("FILE").StringVar(&c.migrateFrom)
 	c.migrate.Flag("if-needed", "Migrate the catalog and the files that the data directory still holds, and succeed if there are none. It can run before every start of the node.").BoolVar(&c.ifNeeded)
 	c.migrate.Flag("allow-unflushed-loss", "Migrate to SQLite even if nodes did not stop cleanly. Samples that are only in their WALs are lost.").BoolVar(&c.allowUnflushedLoss)
 	catalog := c.app.Command("catalog", "Recover from a lost or restored catalog.")
-	c.rebuild = catalog.Command("rebuild", "Recover the catalog of a stopped node from the log in its bucket or, without a log, from snapshots and data files. Nodes that still have their data directory recover from the log by themselves. An intact catalog is left unchanged, unless the bucket was restored to an earlier state and lacks its files.")
+	c.rebuild = catalog.Command("rebuild", "Recover the catalog of a stopped node from the log in its bucket or, without a log, from snapshots and data files. An intact catalog is left unchanged, unless the bucket was restored to an earlier state and lacks its files.")
 	c.rebuild.Flag("salvage", "Apply the log as far as it is intact, and infer the rest from the data files. Use it if the log is corrupt or lists missing files. Deletes and changes to tenants, tokens and rules after a corrupt entry are lost.").BoolVar(&c.salvage)
 	c.rebuild.Flag("allow-missing-files", "With --salvage, remove the files that the bucket lacks from the catalog, and use any other files that have their samples, such as the inputs of a compaction. The remaining samples are lost.").BoolVar(&c.incomplete)
 	c.claim = catalog.Command("claim", "Make this catalog the owner of the bucket and of the backup location, after it has caught up with the catalog log. Files that it does not reference are deleted after a few days. Make sure that no node is running with another copy of the catalog.")
@@ -132,12 +132,12 @@ func newCommandLine() *commandLine {
 }
 
 func (f *flags) register(app *kingpin.Application) {
-	app.Flag("config.file", "Path to the YAML configuration file. If omitted, the built-in defaults apply.").PlaceHolder("FILE").IsSetByUser(&f.configFileGiven).StringVar(&f.ConfigFile)
+	app.Flag("config.file", "Path to the YAML configuration file.").PlaceHolder("FILE").IsSetByUser(&f.configFileGiven).StringVar(&f.ConfigFile)
 	app.Flag("config.expand-env", "Replace ${NAME} and ${NAME:-default} in the configuration file with the values of environment variables.").BoolVar(&f.expandEnv)
 	app.Flag("data.dir", "Path to the data directory.").Default("data").StringVar(&f.DataDir)
 	app.Flag("storage.retention", "How long to retain samples, e.g. 90d. Overrides storage.retention. By default, or with 0s, samples are retained forever.").PlaceHolder("DURATION").IsSetByUser(&f.retentionGiven).StringVar(&f.retention)
 	app.Flag("storage.tsdb.retention.time", "Alias for --storage.retention.").PlaceHolder("DURATION").Envar(variable("storage.tsdb.retention.time")).IsSetByUser(&f.retentionAliasGiven).StringVar(&f.retentionAlias)
-	app.Flag("storage.tsdb.retention.size", "Maximum size of the stored data, e.g. 500GB. Units are powers of 2. The oldest samples expire first. Overrides storage.retention_size.").PlaceHolder("SIZE").StringVar(&f.retentionSize)
+	app.Flag("storage.tsdb.retention.size", "Maximum size of the stored data, e.g. 500GB. Units are powers of 2. Overrides storage.retention_size.").PlaceHolder("SIZE").StringVar(&f.retentionSize)
 	app.Flag("web.listen-address", "Address to listen on for the API and the web UI.").Default("127.0.0.1:9201").StringVar(&f.ListenAddress)
 	app.Flag("web.external-url", "URL at which the node is externally reachable, for example through a reverse proxy. If the URL has a path, it prefixes all HTTP endpoints.").PlaceHolder("URL").StringVar(&f.ExternalURL)
 	app.Flag("web.route-prefix", "Prefix for all HTTP endpoints. Defaults to the path of --web.external-url. Set it to / if the proxy strips that path.").PlaceHolder("PATH").StringVar(&f.RoutePrefix)
@@ -152,11 +152,11 @@ func (f *flags) register(app *kingpin.Application) {
 	app.Flag("shutdown.timeout", "Maximum time to finish in-flight requests and flush on shutdown. Unflushed data is replayed from the WAL at the next start.").Default("30s").DurationVar(&f.ShutdownTimeout)
 	app.Flag("roles", "Comma-separated roles of this node: ingest (accept writes), query (serve PromQL and SQL), compact (run compaction and retention). Defaults to all three. Overrides the roles key.").
 		PlaceHolder("ROLES").IsSetByUser(&f.rolesGiven).StringVar(&f.roles)
-	app.Flag("cluster.advertise", "Address that other nodes use to reach this node. Overrides cluster.advertise, so that all nodes can share one configuration file.").
+	app.Flag("cluster.advertise", "Address that other nodes use to reach this node. Overrides cluster.advertise.").
 		PlaceHolder("HOST:PORT").StringVar(&f.advertise)
-	app.Flag("cluster.ordinal", "Number of this node, from 0. It joins the shard with this number divided by cluster.replicas. Overrides cluster.ordinal.").PlaceHolder("N").StringVar(&f.ordinal)
+	app.Flag("cluster.ordinal", "Number of this node, from 0. Overrides cluster.ordinal.").PlaceHolder("N").StringVar(&f.ordinal)
 	app.Flag("cluster.zone", "Failure domain of this node. Overrides cluster.zone.").PlaceHolder("NAME").IsSetByUser(&f.zoneGiven).StringVar(&f.zone)
-	app.Flag("cluster.query-pool", "Query pool of this node, which requires --roles=query. It splits queries only with nodes of the same pool. Overrides cluster.query_pool.").
+	app.Flag("cluster.query-pool", "Query pool of this node, which requires --roles=query. Overrides cluster.query_pool.").
 		PlaceHolder("NAME").StringVar(&f.queryPool)
 	app.Flag("catalog.node", "Name of this node in a shared catalog. Defaults to the hostname. Overrides catalog.node.").PlaceHolder("NAME").StringVar(&f.name)
 	app.Flag("catalog.wait-for-store", "Do not create a store in an empty shared catalog unless this node's ordinal is 0. Stay unready until that node has created or migrated one.").BoolVar(&f.WaitForStore)
@@ -164,7 +164,7 @@ func (f *flags) register(app *kingpin.Application) {
 		PlaceHolder("HOST:PORT").StringsVar(&f.Join)
 	app.Flag("self-monitoring", "Store the node's own metrics: true (default) or false. Overrides self_monitoring.enabled.").
 		PlaceHolder("BOOL").EnumVar(&f.selfMonitoring, "true", "false")
-	app.Flag("enable-feature", "Comma-separated Prometheus feature flags to enable, e.g. promql-experimental-functions. Adds to query.features. The configuration reference in the manual lists all values. Repeatable.").
+	app.Flag("enable-feature", "Comma-separated Prometheus feature flags to enable, e.g. promql-experimental-functions. Adds to query.features. Repeatable.").
 		PlaceHolder("NAME").StringsVar(&f.features)
 	app.Flag("sql.allow-without-landlock", "Allow SQL on a kernel without Landlock. SQL workers then run without a file system sandbox and can access every file that the server can.").BoolVar(&f.SQLWithoutLandlock)
 	app.Flag("log.level", "Minimum severity to log: debug, info (default), warn or error. Overrides log.level, even after a configuration reload.").PlaceHolder("LEVEL").EnumVar(&f.logLevel, "debug", "info", "warn", "error")

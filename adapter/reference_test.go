@@ -25,8 +25,6 @@ over the [configuration file](configuration.md). To turn off a boolean flag, use
 
 The exit status is 0 on success. It is 1 after an error, or when a command such as ~fsck~ or ~import~ finds a problem.
 
-| Command | Description |
-|---|---|
 `
 
 const cliReferenceShared = `
@@ -63,24 +61,40 @@ func cliReference(app *kingpin.ApplicationModel) string {
 	var index, body strings.Builder
 	body.WriteString(strings.ReplaceAll(cliReferenceShared, "~", "`"))
 	client, server := flagsOf(app, "token list"), flagsOf(app, "run") // "token list" has only the client flags.
-	shared := sharedFlags{client: client, server: server, common: commonFlags(app, slices.Concat(client, server))}
-	writeFlagTable(&body, nil, shared.client)
+	common := commonFlags(app, slices.Concat(client, server))
+	writeFlagTable(&body, client)
 	body.WriteString("\n## Common flags\n\nEach command lists which of these flags it accepts.\n")
-	writeFlagTable(&body, nil, shared.common)
+	writeFlagTable(&body, common)
+	shared := &sharedFlags{client: client, tables: []flagTable{{"[Common flags](#common-flags)", common}}}
 	for _, group := range groupCommands(app.Commands) {
 		fmt.Fprintf(&body, "\n## %s\n", group.Title)
-		for i, row := range summaries(group.Commands) {
-			fmt.Fprintf(&index, "| [`%s`](#herringbone-%[1]s) | %s |\n", row[0], markdownText(row[1]))
-			writeCommand(&body, app, shared, group.Commands[i], "###")
+		var links []string
+		for _, c := range group.Commands {
+			links = append(links, commandLink(c))
+			writeCommand(&body, app, shared, c, "###")
 		}
+		fmt.Fprintf(&index, "- %s: %s\n", group.Title, strings.Join(links, ", "))
 	}
 	return strings.ReplaceAll(cliReferenceIntro, "~", "`") + index.String() + body.String()
 }
 
 // sharedFlags are the flags that the page describes once, instead of under each command that accepts them.
-type sharedFlags struct{ client, server, common []*kingpin.FlagModel }
+type sharedFlags struct {
+	client []*kingpin.FlagModel
+	tables []flagTable // The common flags, and those of each command so far.
+}
 
-func writeCommand(b *strings.Builder, app *kingpin.ApplicationModel, shared sharedFlags, c *kingpin.CmdModel, heading string) {
+// flagTable is a table of the page. Later commands link to it under its title.
+type flagTable struct {
+	title string
+	flags []*kingpin.FlagModel
+}
+
+func commandLink(c *kingpin.CmdModel) string {
+	return fmt.Sprintf("[`%s`](#herringbone-%s)", c.FullCommand, strings.ReplaceAll(c.FullCommand, " ", "-"))
+}
+
+func writeCommand(b *strings.Builder, app *kingpin.ApplicationModel, shared *sharedFlags, c *kingpin.CmdModel, heading string) {
 	fmt.Fprintf(b, "\n%s herringbone %s\n\n%s\n", heading, c.FullCommand, markdownText(c.Help))
 	for _, sub := range c.Commands {
 		if sub.Default {
@@ -99,12 +113,27 @@ func writeCommand(b *strings.Builder, app *kingpin.ApplicationModel, shared shar
 		b.WriteString("Accepts the [client flags](#client-flags).\n")
 		flags = slices.DeleteFunc(flags, func(f *kingpin.FlagModel) bool { return hasSameFlag(shared.client, f) })
 	}
-	if c.FullCommand != "run" {
-		flags = writeFlagNames(b, "[Server flags](#herringbone-run)", flags, shared.server)
-		flags = writeFlagNames(b, "[Common flags](#common-flags)", flags, shared.common)
+	writeArguments(b, c.Args)
+	for _, table := range shared.tables {
+		flags = writeFlagNames(b, table.title, flags, table.flags)
 	}
-	if len(flags)+len(c.Args) > 0 {
-		writeFlagTable(b, c.Args, flags)
+	if len(flags) > 0 {
+		writeFlagTable(b, flags)
+	}
+	title := "As for " + commandLink(c)
+	if c.FullCommand == "run" {
+		title = "[Server flags](#herringbone-run)"
+	}
+	shared.tables = append(shared.tables, flagTable{title, flags})
+}
+
+func writeArguments(b *strings.Builder, args []*kingpin.ArgModel) {
+	for _, a := range args {
+		name := "`<" + a.Name + ">`"
+		if !a.Required {
+			name += " (optional)"
+		}
+		fmt.Fprintf(b, "\n%s: %s\n", name, markdownText(a.Help))
 	}
 }
 
@@ -161,20 +190,8 @@ func hasSameFlag(flags []*kingpin.FlagModel, want *kingpin.FlagModel) bool {
 	})
 }
 
-func writeFlagTable(b *strings.Builder, args []*kingpin.ArgModel, flags []*kingpin.FlagModel) {
-	b.WriteString("\n| Argument or flag | Default | Description |\n|---|---|---|\n")
-	row := func(name string, required bool, defaults []string, help string) {
-		value := strings.Join(defaults, ", ")
-		if required {
-			value = "required"
-		} else if value != "" {
-			value = "`" + value + "`"
-		}
-		fmt.Fprintf(b, "| %s | %s | %s |\n", strings.ReplaceAll(name, "|", `\|`), value, markdownText(help))
-	}
-	for _, a := range args {
-		row("`<"+a.Name+">`", a.Required, a.Default, a.Help)
-	}
+func writeFlagTable(b *strings.Builder, flags []*kingpin.FlagModel) {
+	b.WriteString("\n| Flag | Default | Description |\n|---|---|---|\n")
 	for _, f := range flags {
 		name := "`--" + f.Name + "`"
 		if !f.IsBoolFlag() && len(f.Default) == 0 {
@@ -183,7 +200,13 @@ func writeFlagTable(b *strings.Builder, args []*kingpin.ArgModel, flags []*kingp
 		if f.Short != 0 {
 			name = fmt.Sprintf("`-%c`, %s", f.Short, name)
 		}
-		row(name, f.Required, f.Default, f.Help)
+		value := strings.Join(f.Default, ", ")
+		if f.Required {
+			value = "required"
+		} else if value != "" {
+			value = "`" + value + "`"
+		}
+		fmt.Fprintf(b, "| %s | %s | %s |\n", strings.ReplaceAll(name, "|", `\|`), value, markdownText(f.Help))
 	}
 }
 

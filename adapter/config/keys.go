@@ -18,48 +18,44 @@ import (
 type Config struct {
 	// Retention, memory and flushing.
 	Storage StorageConfig `yaml:"storage"`
-	// Rules that downsample old samples into fixed-interval aggregates. There are none by default.
+	// Rules that downsample old samples into fixed-interval aggregates.
 	Downsampling []DownsamplingRule `yaml:"downsampling,omitempty"`
-	// Object storage for the Parquet files. If unset, files are stored in the data directory. With a
-	// bucket, the data directory holds only the WAL, the embedded catalog and the cache.
+	// Object storage for the Parquet files. If unset, files are stored in the data directory.
 	Bucket BucketConfig `yaml:"bucket" reload:"no"`
 	// The catalog is the database that lists the Parquet files. If unset, it is embedded in the data
 	// directory. Nodes can share a PostgreSQL catalog if they also share a bucket.
 	Catalog CatalogConfig `yaml:"catalog" reload:"no"`
 	// Replication of unflushed samples between nodes, for high availability.
 	Cluster ClusterConfig `yaml:"cluster" reload:"no"`
-	// Roles of this node: ingest (accept writes), query (serve PromQL and SQL) and compact (run
-	// compaction, retention and garbage collection). The --roles flag takes precedence.
+	// Roles of this node: ingest (accept writes), query (serve PromQL and SQL) and compact (run compaction,
+	// retention and garbage collection).
 	Roles Roles `yaml:"roles" reload:"no"`
 	// PromQL and remote-read settings and limits.
 	Query QueryConfig `yaml:"query"`
 	// SQL settings and limits. Each query runs in a separate worker process.
 	SQL SQLConfig `yaml:"sql"`
-	// Read-only SQL over the PostgreSQL wire protocol, for psql, Grafana and BI tools. It is disabled
-	// unless postgres.listen is set. To store the catalog in PostgreSQL, use the `catalog` block.
+	// Read-only SQL over the PostgreSQL wire protocol, for psql, Grafana and BI tools. To store the catalog in
+	// PostgreSQL, use the `catalog` block.
 	Postgres PostgresConfig `yaml:"postgres" reload:"no"`
-	// Read-only SQL over Arrow Flight SQL, for ADBC and InfluxDB 3 clients. It is disabled unless
-	// flight.listen is set.
+	// Read-only SQL over Arrow Flight SQL, for ADBC and InfluxDB 3 clients.
 	Flight FlightConfig `yaml:"flight,omitempty" reload:"no"`
 	// Iceberg tables, for Spark, Trino and other query engines. They are enabled per tenant, with the
 	// tenant setting `iceberg`.
 	Iceberg IcebergConfig `yaml:"iceberg" reload:"no"`
-	// Limits for incoming write requests, and HA deduplication. Unlike the block of the same name in
-	// prometheus.yml, this block configures receiving. To send samples, use the `forward` block.
+	// Limits for incoming write requests, and HA deduplication. To send samples, use the `forward` block.
 	RemoteWrite RemoteWriteConfig `yaml:"remote_write"`
 	// Relabelling rules that modify or drop incoming series, in the format of write_relabel_configs in
-	// Prometheus. There are none by default.
+	// Prometheus.
 	ReceiveRelabelConfigs []*relabel.Config `yaml:"receive_relabel_configs,omitempty"`
-	// Default per-tenant limits. Limits that apply to all requests, regardless of the tenant, are under
-	// storage.limits and the `remote_write`, `query` and `sql` blocks.
+	// Default per-tenant limits. Unless a key says otherwise, 0 means no limit.
 	Limits LimitsConfig `yaml:"limits"`
 	// Multi-tenancy. By default, all requests belong to the `default` tenant.
 	Tenants TenantsConfig `yaml:"tenants,omitempty"`
 	// Tokens whose values are in files, such as Kubernetes Secrets, instead of the catalog. They are meant for
-	// `tenants.mode: token`. Use the same list on all nodes. There are none by default.
+	// `tenants.mode: token`. Use the same list on all nodes.
 	Tokens []DeclaredToken `yaml:"tokens,omitempty"`
 	// OpenID Connect issuers whose tokens are accepted in addition to Herringbone's own. This requires
-	// `tenants.mode: token`. Use the same list on all nodes. There are none by default.
+	// `tenants.mode: token`. Use the same list on all nodes.
 	OIDC []OIDCIssuer `yaml:"oidc,omitempty"`
 	// Translation of OpenTelemetry (OTLP) metrics into series. The keys are the same as in Prometheus.
 	OTLP OTLPConfig `yaml:"otlp"`
@@ -89,7 +85,7 @@ type Config struct {
 	Backup BackupConfig `yaml:"backup" reload:"no"`
 	// Scrubbing periodically reads all files and verifies their checksums.
 	Scrub ScrubConfig `yaml:"scrub" reload:"no"`
-	// Local disk cache for data read from object storage. Losing the cache loses no data.
+	// Local disk cache for data read from object storage.
 	Cache CacheConfig `yaml:"cache" reload:"no"`
 	// Go runtime settings and profiling. The GOGC and GOMEMLIMIT environment variables take precedence.
 	Runtime RuntimeConfig `yaml:"runtime"`
@@ -104,10 +100,9 @@ type Config struct {
 
 // PostgresConfig is the section postgres.
 type PostgresConfig struct {
-	// Address to listen on for PostgreSQL clients, such as 127.0.0.1:5433. The listener uses the same TLS
-	// and authentication settings as the HTTP server. If unset, it is disabled.
+	// Address to listen on for PostgreSQL clients, such as 127.0.0.1:5433. If unset, it is disabled.
 	Listen string `yaml:"listen,omitempty"`
-	// Maximum number of PostgreSQL connections, at least 1. An idle connection holds no SQL worker.
+	// Maximum number of PostgreSQL connections, at least 1.
 	MaxConnections int `yaml:"max_connections"`
 	// Maximum number of PostgreSQL connections per tenant. 0 means that only max_connections applies.
 	MaxConnectionsPerTenant int `yaml:"max_connections_per_tenant"`
@@ -118,49 +113,40 @@ type PostgresConfig struct {
 
 // FlightConfig is the section flight.
 type FlightConfig struct {
-	// Address to listen on for Flight SQL clients, such as 127.0.0.1:8815. The listener uses the same TLS,
-	// authentication and connection limit settings as the HTTP server. If unset, it is disabled.
+	// Address to listen on for Flight SQL clients, such as 127.0.0.1:8815. If unset, it is disabled.
 	Listen string `yaml:"listen,omitempty"`
 }
 
 // IcebergConfig is the section iceberg.
 type IcebergConfig struct {
-	// How long the files of a snapshot are protected from garbage collection after the table has changed.
-	// Set it longer than your longest job, and to the same value on all nodes. A longer hold needs more
-	// storage. Must be at least 1m.
+	// How long the files of a snapshot are protected from garbage collection after the table has changed. Set
+	// it longer than your longest job, and to the same value on all nodes. Must be at least 1m.
 	Hold Duration `yaml:"hold"`
 }
 
 // StorageConfig is the section storage.
 type StorageConfig struct {
-	// How long to retain samples. Older samples are deleted, and rejected on write. 0s retains samples
-	// forever; any other value must be at least 1h. The --storage.retention flag takes precedence.
+	// How long to retain samples. 0s retains samples forever; any other value must be at least 1h.
 	Retention Duration `yaml:"retention"`
-	// Size limit of the data files. The oldest samples of all tenants expire when the live files exceed 80%
-	// of it. The rest is working space. 0B means no limit; any other value must be at least 16MiB. The
-	// --storage.tsdb.retention.size flag takes precedence.
+	// Size limit of the data files. The oldest samples of all tenants expire when the live files exceed 80% of
+	// it. 0B means no limit; any other value must be at least 16MiB.
 	RetentionSize Size `yaml:"retention_size"`
 	// Retention periods for specific series. If several rules match a series, the shortest period applies.
-	// If none matches, the tenant's retention period applies, or storage.retention if the tenant has none.
 	RetentionRules []RetentionRule `yaml:"retention_rules,omitempty"`
-	// Memory for active series and unflushed samples, at least 16MiB. 0B means 40% of the Go memory limit
-	// (see runtime.memory_limit), or 70% without the query role. The more memory the series use, the
-	// earlier samples are flushed. If the series do not fit, writes are delayed, a warning is logged and
-	// herringbone_storage_memory_pressure exceeds 1. Once the memory for series is full, samples of new
+	// Memory for active series and unflushed samples, at least 16MiB. 0B means 40% of the Go memory limit (see
+	// runtime.memory_limit), or 70% without the query role. Once the memory for series is full, samples of new
 	// series are rejected with 503.
 	Memory Size `yaml:"memory"`
-	// Size at which the in-memory write buffer is flushed to Parquet, at least 1MiB. Two buffers can exist
-	// at a time: one accepts writes while the other is being flushed. 0B means 96MiB plus 512 bytes per
-	// active series, within storage.memory. A buffer is also flushed when its WAL reaches this size, or
-	// with 0B, another 512 bytes per active series.
+	// Size at which the in-memory write buffer is flushed to Parquet, at least 1MiB. 0B means 96MiB plus 512
+	// bytes per active series, within storage.memory. A buffer is also flushed when its WAL reaches this size,
+	// or with 0B, another 512 bytes per active series.
 	MemoryPerGeneration Size `yaml:"memory_per_generation" rare:"yes"`
-	// Maximum WAL size, at least 1MiB. If the catalog or object store is down and the WAL reaches this
-	// size, writes fail with 503. A flush starts no later than at 25% of this size. 0B means 10% of the
-	// disk, but at least 1GiB. The default is at most the disk's size and 10% of storage.retention_size.
+	// Maximum WAL size, at least 1MiB. At this size, writes fail with 503. A flush starts no later than at 25%
+	// of this size. 0B means 10% of the disk, but at least 1GiB. The default is at most the disk's size and 10%
+	// of storage.retention_size.
 	MaxLog Size `yaml:"max_log"`
-	// How long a series stays active, and in memory, after its last sample. It also stays active until
-	// that sample is flushed. A series that returns later costs as much as a new series. Must be at least
-	// 1m.
+	// How long a series stays active, and in memory, after its last sample. It also stays active until that
+	// sample is flushed. Must be at least 1m.
 	SeriesIdle Duration `yaml:"series_idle" rare:"yes"`
 	// Maximum age of the in-memory write buffer before it is flushed, regardless of its size. Must be at
 	// least 1s.
@@ -173,17 +159,13 @@ type StorageConfig struct {
 	// Memory for caching parts of the series indexes of files. 0B means 3% of
 	// the Go memory limit (8% without the ingest role), but at least 64MiB.
 	IndexCache Size `yaml:"index_cache" rare:"yes"`
-	// Maximum memory for caching decoded Parquet pages. The cache grows only if evicted pages are needed again. Pages of which
-	// a query reads only a few series use at most 25% of it, up to 32MiB. Pages expire after 20 minutes without use. 0B means
-	// 3% of the Go memory limit (8% without the ingest role), but at least 64MiB. Use 1B to disable the cache.
+	// Maximum memory for caching decoded Parquet pages. 0B means 3% of the Go memory limit (8% without the
+	// ingest role), but at least 64MiB. Use 1B to disable the cache.
 	PageCache Size `yaml:"page_cache" rare:"yes"`
-	// Maximum number of data files open for queries, compaction and checks combined, at least 16. The
-	// least recently used files are closed first, so a query can read more files than this. 0 means half
-	// of the open file limit (ulimit -n). That is also the maximum, because connections, the WAL, the
-	// catalog and SQL workers need file descriptors too.
+	// Maximum number of data files open for queries, compaction and checks combined, at least 16. 0 means half
+	// of the open file limit (ulimit -n). That is also the maximum.
 	MaxOpenFiles int `yaml:"max_open_files" reload:"no" rare:"yes"`
-	// Limits on the labels of a series. A series that exceeds them is rejected, and the rest of the
-	// request is stored.
+	// Limits on the labels of a series.
 	Limits LabelLimits `yaml:"limits"`
 	// Partition labels per tenant, which determine the series that share a file. A tenant that is not
 	// listed has a single partition while it has few series, and then eight hash partitions by metric
@@ -222,9 +204,8 @@ type PartitionTag struct {
 
 // CatalogConfig is the section catalog.
 type CatalogConfig struct {
-	// Connection URL for PostgreSQL 14 or later, in the form
-	// `postgres://user:password@host:port/database`. It can include PostgreSQL parameters such as
-	// `?sslmode=verify-full`. Herringbone creates the tables. The password is redacted in all output.
+	// Connection URL for PostgreSQL 14 or later, in the form `postgres://user:password@host:port/database`. It
+	// can include PostgreSQL parameters such as `?sslmode=verify-full`. The password is redacted in all output.
 	URL URL `yaml:"url,omitempty"`
 	// File that contains the password, as an alternative to putting it in the URL. The file is read for
 	// each new connection.
@@ -236,11 +217,9 @@ type CatalogConfig struct {
 
 // ClusterConfig is the section cluster.
 type ClusterConfig struct {
-	// Replication factor: the number of nodes that hold each sample until it is flushed, from 1 to 7. It
-	// must be the same on all nodes. A write is acknowledged once a majority (quorum) of replicas has
-	// stored it, so writes continue if a minority fails. 1 disables replication, even with a shared
-	// catalog. Higher values require a shared catalog and bucket, and at least that many nodes with the
-	// ingest role.
+	// Replication factor: the number of nodes that hold each sample until it is flushed, from 1 to 7. It must
+	// be the same on all nodes. Values above 1 require a shared catalog and bucket, and at least that many
+	// nodes with the ingest role.
 	Replicas int `yaml:"replicas"`
 	// Address to listen on for connections from other nodes. A node without the ingest role listens only
 	// if this differs from the default, to evaluate parts of split queries and to share its diagnostics.
@@ -257,20 +236,16 @@ type ClusterConfig struct {
 	// Number of this node, from 0, such as its StatefulSet ordinal. An alternative to cluster.shard: the
 	// shard is the ordinal divided by cluster.replicas.
 	Ordinal *int `yaml:"ordinal,omitempty"`
-	// Query pool of this node: up to 63 lowercase letters, digits and hyphens. A node exchanges parts of
-	// split queries only with nodes of the same pool. Nodes without this setting form the default pool.
-	// It requires `roles: [query]`, and the node leaves continuous backups to the default pool.
+	// Query pool of this node: up to 63 lowercase letters, digits and hyphens. It requires `roles: [query]`.
 	QueryPool string `yaml:"query_pool,omitempty"`
 	// Leave the cluster on shutdown, so that another node can take over the replica slot. Use this for
 	// nodes that will not return: a node that does return has to catch up first.
 	LeaveOnStop bool `yaml:"leave_on_stop,omitempty"`
-	// Add a complete new shard to the cluster automatically once all of its nodes have been up for this
-	// long, e.g. 5m. Drained shards are not added back. 0s adds shards only on request. Use the
-	// same value on all nodes: any node with the ingest role that has this setting adds shards.
+	// Add a complete new shard to the cluster automatically once all of its nodes have been up for this long,
+	// e.g. 5m. 0s adds shards only on request. Use the same value on all nodes.
 	AddShardsAfter Duration `yaml:"add_shards_after,omitempty"`
-	// Certificate for mutual TLS between nodes. Nodes then communicate only with peers whose certificates
-	// they trust. You can replace cert_file, key_file and ca_file while the node runs; new connections use
-	// the new files.
+	// Certificate for mutual TLS between nodes. You can replace cert_file, key_file and ca_file while the node
+	// runs; new connections use the new files.
 	CertFile string `yaml:"cert_file,omitempty"`
 	// Private key for cert_file.
 	KeyFile string `yaml:"key_file,omitempty"`
@@ -284,7 +259,7 @@ type ClusterConfig struct {
 // BucketConfig is the section bucket.
 type BucketConfig struct {
 	// Bucket and object prefix: `s3://bucket/prefix`, `azure://container/prefix` or `gs://bucket/prefix`
-	// (Google Cloud Storage). If unset, files are stored in the data directory.
+	// (Google Cloud Storage).
 	URL string `yaml:"url,omitempty"`
 	// Endpoint of the object store, in the form `https://host:port`. Defaults to the public endpoint of
 	// AWS, Azure or Google Cloud.
@@ -312,10 +287,9 @@ type BucketConfig struct {
 	CAFile string `yaml:"ca_file,omitempty"`
 	// Disable verification of the server certificate.
 	InsecureSkipVerify bool `yaml:"insecure_skip_verify,omitempty"`
-	// Timeout for an object store request, including retries. When it expires, a query fails with 503 and
-	// a flush is retried later. Must be at least 1s.
+	// Timeout for an object store request, including retries. Must be at least 1s.
 	Timeout Duration `yaml:"timeout" rare:"yes"`
-	// Maximum number of concurrent object store requests. Additional requests wait.
+	// Maximum number of concurrent object store requests.
 	MaxConcurrency int `yaml:"max_concurrency" rare:"yes"`
 }
 
@@ -323,11 +297,10 @@ type BucketConfig struct {
 type CacheConfig struct {
 	// Cache directory. Defaults to `cache` in the data directory.
 	Dir string `yaml:"dir,omitempty"`
-	// Maximum cache size, at least 64MiB. The least recently used entries are evicted first. 0B means 10%
-	// of the disk that holds the cache directory.
+	// Maximum cache size, at least 64MiB. 0B means 10% of the disk that holds the cache directory.
 	Size Size `yaml:"size"`
-	// Nodes with the query or ingest role download the files with samples up to this age, so that they can
-	// be queried during an object store outage. They use at most 25% of the cache. 0s disables prefetching.
+	// Nodes with the query or ingest role download the files with samples up to this age, so that they can be
+	// queried during an object store outage. 0s disables prefetching.
 	Prefetch Duration `yaml:"prefetch" rare:"yes"`
 }
 
@@ -339,8 +312,7 @@ type BackupConfig struct {
 	// Interval between restore points, which bounds how much data a restore can lose (RPO). Must be at
 	// least 1s.
 	Every Duration `yaml:"every"`
-	// How long to retain restore points. All points are retained for an hour, then one per hour for a day,
-	// then one per day. Must be at least 1h.
+	// How long to retain restore points. Must be at least 1h.
 	Keep Duration `yaml:"keep"`
 	// Connection settings for the backup's object store, with the same keys as the bucket block except
 	// url. Defaults to the settings in the bucket block.
@@ -358,8 +330,7 @@ type ForwardConfig struct {
 	// Maximum size of the on-disk queue per receiver, at least 1MiB. When the queue is full, the oldest
 	// samples are dropped. 0B means 10% of the disk, but at least 1GiB.
 	MaxQueue Size `yaml:"max_queue"`
-	// Do not forward imported samples. Use this during a migration, so that imported history is not sent
-	// back to the system it came from.
+	// Do not forward imported samples.
 	ExcludeImports bool `yaml:"exclude_imports,omitempty"`
 }
 
@@ -392,7 +363,7 @@ type RulesConfig struct {
 	// Tenant that the rules in rule_files query and write to.
 	Tenant string `yaml:"tenant"`
 	// Reload the rule files automatically when one changes, appears or is removed. This does not reload the
-	// configuration file. If a rule file is invalid, all previous rules stay in effect, even after a restart.
+	// configuration file.
 	WatchFiles bool `yaml:"watch_files,omitempty" rare:"yes"`
 	// Label that identifies the tenant in alerts sent to Alertmanagers when multi-tenancy is enabled. An
 	// existing label of the same name gets the prefix exported_.
@@ -405,7 +376,7 @@ type RulesConfig struct {
 	// Maximum time that rules wait for senders after an outage or when their whole tenant is silent, or for
 	// the rules whose results they read. 0s disables waiting for senders.
 	MaxWait Duration `yaml:"max_wait"`
-	// Labels whose values tell the senders of a tenant apart. After an outage, rules wait for the slowest sender.
+	// Labels whose values tell the senders of a tenant apart.
 	SenderLabels []string `yaml:"sender_labels" rare:"yes"`
 	// Minimum time before a firing alert is sent to Alertmanagers again. Must be at least 1s.
 	ResendDelay Duration `yaml:"resend_delay" rare:"yes"`
@@ -416,24 +387,20 @@ type RulesConfig struct {
 
 // WebConfig is the section web.
 type WebConfig struct {
-	// Maximum number of open connections, at least 16. At the limit, a new connection replaces the one
-	// that has been idle longest, or receives 503 if all are busy. 0 means 4096. The value is capped at
-	// 25% of the open file limit (ulimit -n). The --web.max-connections flag takes precedence.
+	// Maximum number of open connections, at least 16. At the limit, a new connection replaces the one that has
+	// been idle longest, or receives 503 if all are busy. 0 means 4096. The value is capped at 25% of the open
+	// file limit (ulimit -n).
 	MaxConnections int `yaml:"max_connections"`
-	// Address to listen on for OTLP metrics over gRPC, such as 127.0.0.1:4317. The listener uses the same
-	// TLS, authentication and connection limit settings as the HTTP server. If unset, gRPC is disabled.
-	// The --web.grpc-listen-address flag takes precedence.
+	// Address to listen on for OTLP metrics over gRPC, such as 127.0.0.1:4317. If unset, gRPC is disabled.
 	GRPCListenAddress string `yaml:"grpc_listen_address,omitempty"`
 }
 
 // TenantsConfig is the section tenants.
 type TenantsConfig struct {
 	// How the tenant of a request is determined. `header` trusts the X-Scope-OrgID header, which an
-	// authenticating proxy must set. `token` requires a token. `off` ignores both, so that all requests
-	// use the default tenant. The first node that sets `header` or `token` records it in the catalog, and a node
-	// with a different mode refuses to start. If unset, the node uses the recorded mode. If there is none,
-	// multi-tenancy is disabled: requests that name another tenant than default are rejected, and a node with
-	// a tokens block refuses to start.
+	// authenticating proxy must set. `token` requires a token. `off` ignores both, so that all requests use the
+	// default tenant. A node refuses to start if the catalog has recorded another mode. If unset, the node uses
+	// the recorded mode, or else rejects requests for other tenants than default.
 	Mode string `yaml:"mode,omitempty" reload:"no"`
 	// In header mode, reject requests without the X-Scope-OrgID header unless they carry an operator
 	// token. With false, such requests have administrator access.
@@ -465,9 +432,8 @@ type DeclaredToken struct {
 
 // OIDCIssuer is an element of the oidc block.
 type OIDCIssuer struct {
-	// URL of the issuer, exactly as in the `iss` claim of its tokens. For discovery, it must use https, unless it is a
-	// loopback address. Entries can share an issuer if each has its own keys. A token then gets only the rules of the entry
-	// whose key has signed it.
+	// URL of the issuer, exactly as in the `iss` claim of its tokens. For discovery, it must use https, unless
+	// it is a loopback address. Entries can share an issuer if each has its own keys.
 	Issuer string `yaml:"issuer"`
 	// Value that the `aud` claim of a token must contain, or a list of which it must contain one.
 	Audience StringList `yaml:"audience"`
@@ -522,8 +488,7 @@ type OIDCRule struct {
 
 // OTLPConfig is the section otlp.
 type OTLPConfig struct {
-	// Resource attributes to add as labels to every series, such as service.name or k8s.pod.name. Other
-	// attributes appear only on the target_info metric.
+	// Resource attributes to add as labels to every series, such as service.name or k8s.pod.name.
 	PromoteResourceAttributes []string `yaml:"promote_resource_attributes,omitempty"`
 	// Promote all resource attributes to labels, except those in ignore_resource_attributes.
 	PromoteAllResourceAttributes bool `yaml:"promote_all_resource_attributes,omitempty"`
@@ -546,24 +511,21 @@ type OTLPConfig struct {
 
 // InfluxConfig is the section influx.
 type InfluxConfig struct {
-	// Separator between the measurement and the field in a metric name. By default, the measurement cpu
-	// with the field usage_idle becomes cpu_usage_idle.
+	// Separator between the measurement and the field in a metric name.
 	Separator string `yaml:"separator"`
 	// Use only the measurement as the metric name when a line has a single field.
 	SkipSingleField bool `yaml:"skip_single_field"`
 	// Label that stores the database or bucket of the request. An empty string disables the label.
 	DatabaseLabel string `yaml:"database_label"`
-	// Databases that SHOW DATABASES always lists, for clients that check before they write. Writes to
-	// other databases are accepted too.
+	// Databases that SHOW DATABASES always lists, for clients that check before they write.
 	Databases []string `yaml:"databases,omitempty" rare:"yes"`
 }
 
 // RemoteWriteConfig is the section remote_write.
 type RemoteWriteConfig struct {
-	// Maximum size of a compressed request body. Larger requests fail with 413. Must be greater than 0.
+	// Maximum size of a compressed request body. Must be greater than 0.
 	MaxBody Size `yaml:"max_body"`
-	// Maximum size of a request body after decompression. The declared size is checked before memory is
-	// allocated. Larger requests fail with 413. Must be greater than 0.
+	// Maximum size of a request body after decompression. Must be greater than 0.
 	MaxDecodedBody Size `yaml:"max_decoded_body" rare:"yes"`
 	// Maximum number of write requests processed concurrently.
 	MaxRequestsInFlight int `yaml:"max_requests_in_flight" rare:"yes"`
@@ -577,14 +539,13 @@ type RemoteWriteConfig struct {
 	// How far a timestamp can be ahead of the node's clock. Samples further in the future are rejected.
 	// Must be greater than 0.
 	MaxFuture Duration `yaml:"max_future"`
-	// Deduplication for HA pairs of Prometheus servers. Only the samples of the elected replica are
-	// stored, without the replica label.
+	// Deduplication for HA pairs of Prometheus servers.
 	HATracker HATrackerConfig `yaml:"ha_tracker"`
 }
 
 // HATrackerConfig is the section remote_write.ha_tracker.
 type HATrackerConfig struct {
-	// Enable HA deduplication. If disabled, samples from all replicas are stored.
+	// Enable HA deduplication.
 	Enabled bool `yaml:"enabled"`
 	// External label that identifies an HA pair. Both replicas must have the same value, which no other
 	// server uses. Do not use the Prometheus Operator's `prometheus` label, which shards and clusters share.
@@ -599,51 +560,42 @@ type HATrackerConfig struct {
 
 // LimitsConfig is the section limits.
 type LimitsConfig struct {
-	// Ingestion rate limit in samples per second, averaged over 10 seconds. Requests over the limit fail
-	// with 429 and a Retry-After header. This limit, bytes_per_second and exemplars_per_second are shared
-	// among the ingest nodes of a catalog according to their traffic. 0 means no limit.
+	// Ingestion rate limit in samples per second, averaged over 10 seconds.
 	SamplesPerSecond int64 `yaml:"samples_per_second"`
-	// Ingestion rate limit for the uncompressed size of labels and samples. Requests over the limit fail
-	// with 429. 0B means no limit.
+	// Ingestion rate limit for the uncompressed size of labels and samples. 0B means no limit.
 	BytesPerSecond Size `yaml:"bytes_per_second"`
-	// Ingestion rate limit for exemplars. Excess exemplars are dropped, and the samples of the request are
-	// stored. 0 means no limit.
+	// Ingestion rate limit for exemplars.
 	ExemplarsPerSecond int64 `yaml:"exemplars_per_second"`
-	// Maximum number of concurrent write requests per node. Additional requests fail with 429. 0 means no
-	// limit.
+	// Maximum number of concurrent write requests per node.
 	RequestsInFlight int64 `yaml:"requests_in_flight"`
-	// Maximum number of active series, meaning series written to within storage.series_idle or not yet flushed. At the limit,
-	// new series are rejected with 400 and the rest of the request is stored. 0 means no limit.
+	// Maximum number of active series.
 	ActiveSeries int64 `yaml:"active_series"`
-	// Maximum number of active series per metric name. 0 means no limit.
+	// Maximum number of active series per metric name.
 	ActiveSeriesPerMetric int64 `yaml:"active_series_per_metric"`
 	// Active series limits for each team, meaning each value of one label. They apply once default or an
 	// override is set.
 	ActiveSeriesPerTeam TeamLimitsConfig `yaml:"active_series_per_team"`
 	// Active series limits for the series that match a selector.
 	Selectors []SelectorLimit `yaml:"selectors,omitempty"`
-	// Maximum number of labels on a new series, in addition to storage.limits. A series over the limit is
-	// rejected with 400, and the rest of the request is stored. 0 means no limit.
+	// Maximum number of labels on a new series, in addition to storage.limits.
 	LabelsPerSeries int64 `yaml:"labels_per_series"`
-	// Maximum length of a label name on a new series, in bytes. 0 means no limit.
+	// Maximum length of a label name on a new series, in bytes.
 	LabelNameLength int64 `yaml:"label_name_length"`
-	// Maximum length of a label value on a new series, in bytes. 0 means no limit.
+	// Maximum length of a label value on a new series, in bytes.
 	LabelValueLength int64 `yaml:"label_value_length"`
 	// Storage quota. When the tenant's files reach this size, all of its writes fail with 429 until
 	// retention or a delete frees space. 0B means no limit.
 	StoredBytes Size `yaml:"stored_bytes"`
-	// Maximum number of concurrent queries and other reads per node. Up to 100 more are
-	// queued, and the rest fail with 429. 0 means no limit.
+	// Maximum number of concurrent queries and other reads per node.
 	ConcurrentQueries int64 `yaml:"concurrent_queries"`
-	// Maximum number of samples that a query can read, except in SQL. A query that exceeds this or
-	// another per-query limit fails with 422. 0 means no limit.
+	// Maximum number of samples that a query can read, except in SQL.
 	SamplesPerQuery int64 `yaml:"samples_per_query"`
-	// Maximum number of series that the selectors of a query can match in total, except in SQL. 0 means no limit.
+	// Maximum number of series that the selectors of a query can match in total, except in SQL.
 	SeriesPerQuery int64 `yaml:"series_per_query"`
 	// Maximum memory that a query can use in the server process. For SQL worker processes, see
 	// sql_memory_per_query. 0B means no limit.
 	MemoryPerQuery Size `yaml:"memory_per_query"`
-	// Maximum number of rows in an SQL result. sql.max_rows also applies. 0 means no limit.
+	// Maximum number of rows in an SQL result. sql.max_rows also applies.
 	RowsPerQuery int64 `yaml:"rows_per_query"`
 	// Maximum memory of the worker process of an SQL query, at least 32MiB. Larger queries spill to disk,
 	// up to sql.max_temp. sql.max_memory also applies. 0B means no limit.
@@ -653,13 +605,12 @@ type LimitsConfig struct {
 	// Maximum time range of a query, and of a range selector such as `[30d]`. If set, SQL queries must
 	// have a condition on time. 0s means no limit.
 	RangePerQuery Duration `yaml:"range_per_query"`
-	// Maximum number of rule groups stored through the API. Creating another fails with 400. 0 means no
-	// limit.
+	// Maximum number of rule groups stored through the API.
 	RuleGroups int64 `yaml:"rule_groups"`
-	// Maximum number of rules in a group stored through the API. 0 means no limit.
+	// Maximum number of rules in a group stored through the API.
 	RulesPerGroup int64 `yaml:"rules_per_group"`
 	// Maximum number of series that an alerting rule can return. The evaluation of a rule that returns more
-	// fails, and its alerts stay as they were. 0 means no limit.
+	// fails, and its alerts stay as they were.
 	AlertsPerRule int64 `yaml:"alerts_per_rule"`
 }
 
@@ -667,13 +618,12 @@ type LimitsConfig struct {
 type TeamLimitsConfig struct {
 	// Label whose value names the team. Series without it form one team, whose value is the empty string.
 	Label string `yaml:"label"`
-	// Maximum number of active series of a team without an override. 0 means no limit.
+	// Maximum number of active series of a team without an override.
 	Default int64 `yaml:"default"`
 	// Limits of individual teams, by label value. 0 means no limit. A tenant's own overrides are added to
 	// those of the configuration file, unless the tenant uses another label.
 	Overrides map[string]int64 `yaml:"overrides,omitempty"`
-	// Maximum number of teams with active series on a shard, at least 1. At the limit, series are rejected
-	// if their team has neither active series on that shard nor an override.
+	// Maximum number of teams with active series on a shard, at least 1.
 	MaxTeams int64 `yaml:"max_teams"`
 }
 
@@ -687,12 +637,11 @@ type SelectorLimit struct {
 
 // QueryConfig is the section query.
 type QueryConfig struct {
-	// Memory shared by all queries, at least 16MiB. It covers PromQL, remote read, federation, series and
-	// label lookups, rules, reads for other nodes, and the part of an SQL query that runs in the server process. 0B means
-	// 40% of the Go memory limit (see runtime.memory_limit), 20% without the query role, or else 60% without the ingest role.
+	// Memory shared by all queries, at least 16MiB. It covers all reads, including rules and those for other
+	// nodes, but not SQL workers. 0B means 40% of the Go memory limit (see runtime.memory_limit), 20% without
+	// the query role, or else 60% without the ingest role.
 	Memory Size `yaml:"memory"`
-	// How long a query waits for memory held by other queries before it fails with 503. 0s means no
-	// waiting. A read for another node waits at most 5s in total.
+	// How long a query waits for memory held by other queries before it fails with 503. 0s means no waiting.
 	MemoryWait Duration `yaml:"memory_wait" rare:"yes"`
 	// Reads of any kind that take at least this long are written to the server log, with their source.
 	// 0s means that only those that hit a limit or are blocked are logged.
@@ -707,25 +656,21 @@ type QueryConfig struct {
 	MaxNodes int `yaml:"max_nodes" rare:"yes"`
 	// Maximum duration of a query, including time spent in the queue. Must be greater than 0.
 	Timeout Duration `yaml:"timeout"`
-	// Maximum number of concurrent queries. Additional queries are queued.
+	// Maximum number of concurrent queries.
 	MaxConcurrency int `yaml:"max_concurrency"`
 	// How far back an instant selector looks for the latest sample. Must be greater than 0.
 	LookbackDelta Duration `yaml:"lookback_delta"`
-	// Default for the max_source_resolution parameter: exact, step, raw, auto or a duration. With downsampling,
-	// step is recommended: long range queries then read downsampled data, and short ones stay exact. Rules ignore it.
+	// Default for the max_source_resolution parameter: exact, step, raw, auto or a duration. Rules ignore it.
 	MaxSourceResolution string `yaml:"max_source_resolution"`
 	// In a cluster, split a range query by time across nodes if it is expected to read at least this many
-	// samples. Values differ only by rounding. With 0, this node neither splits queries nor evaluates parts for
-	// other nodes.
+	// samples. With 0, this node neither splits queries nor evaluates parts for other nodes.
 	SplitMinSamples int64 `yaml:"split_min_samples"`
-	// Use the columnar engine, which needs less CPU, for the queries that it supports. Other queries use
-	// the Prometheus engine. Values differ only by rounding. With false, the Prometheus engine evaluates
-	// every query as written, without copying matchers across joins.
+	// Use the columnar engine, which needs less CPU, for the queries that it supports. With false, the
+	// Prometheus engine evaluates every query as written, without copying matchers across joins.
 	Columnar bool `yaml:"columnar" rare:"yes"`
-	// Enable the results cache for range queries. When a dashboard repeats a query, only the steps that
-	// may have changed are evaluated. Values differ only by rounding.
+	// Enable the results cache for range queries.
 	KeepResults bool `yaml:"keep_results" rare:"yes"`
-	// Maximum size of the results cache. Results expire after 20 minutes without use. 0B means 2% of the Go memory limit.
+	// Maximum size of the results cache. 0B means 2% of the Go memory limit.
 	ResultsMemory Size `yaml:"results_memory" rare:"yes"`
 	// Maximum number of samples in a remote-read response of type SAMPLES. Streamed chunk responses are
 	// not limited.
@@ -745,7 +690,7 @@ type SQLConfig struct {
 	Enabled bool `yaml:"enabled" reload:"no"`
 	// Maximum number of concurrent SQL queries.
 	MaxConcurrency int `yaml:"max_concurrency" reload:"no"`
-	// Maximum number of queries waiting for a worker. Additional queries fail with 503.
+	// Maximum number of queries waiting for a worker.
 	MaxQueue int `yaml:"max_queue" reload:"no" rare:"yes"`
 	// Timeout for queries that do not specify one. Must be greater than 0.
 	Timeout Duration `yaml:"timeout"`
@@ -754,8 +699,9 @@ type SQLConfig struct {
 	// Maximum memory per query. Must be at least 32MiB. All SQL workers together are capped at 30% of
 	// runtime.memory_limit, so each query gets less in a small container.
 	MaxMemory Size `yaml:"max_memory" reload:"no"`
-	// Maximum disk space per query for data that does not fit in memory, and the same again for rows that are copied out of
-	// larger files. 0B disables both. Only free disk space limits copies of unflushed rows, and the copies of a query that is restricted by label.
+	// Maximum disk space per query for data that does not fit in memory, and the same again for rows that are
+	// copied out of larger files. 0B disables both. It does not limit copies of unflushed rows, or those of a
+	// query that is restricted by label.
 	MaxTemp Size `yaml:"max_temp" reload:"no"`
 	// Number of threads per query. 0 means one per CPU core, but at most one per 32MiB of the query's memory.
 	Threads int `yaml:"threads" reload:"no"`
@@ -807,8 +753,7 @@ type CompactionConfig struct {
 	Units []string `yaml:"units" rare:"yes"`
 	// Size at which compaction output is split into several files. Must be at least 64KiB.
 	MaxFileSize Size `yaml:"max_file_size" reload:"no" rare:"yes"`
-	// Maximum number of input files per job. Must be at least level0_files. Files smaller than 1MiB count
-	// as a fraction of a file, down to 1/16. The files that one job wrote count as one.
+	// Maximum number of input files per job. Must be at least level0_files.
 	MaxInputs int `yaml:"max_inputs" rare:"yes"`
 	// Merge late data into an already compacted unit once it reaches this fraction of the bytes that the
 	// job would rewrite.
@@ -826,11 +771,11 @@ type RetentionConfig struct {
 	// grow by 1% of a size limit. Must be greater than 0.
 	Interval Duration `yaml:"interval" reload:"no" rare:"yes"`
 	// How long a shorter period, a lower size limit or a changed downsampling rule waits before it deletes
-	// anything. Undoing the change within this time restores all data. 0s applies changes at once.
+	// anything. 0s applies changes at once.
 	Delay Duration `yaml:"delay"`
 	// Safety limit: a change that would expire more than this fraction of a tenant's or the store's bytes is
-	// held until you confirm it. After a large clock jump, an upgrade or an offline compact, it also holds
-	// expiry by age if that much is due in more than collection.min_files files.
+	// held until you confirm it. After a clock jump, an upgrade or an offline compact, it also applies to
+	// expiry by age.
 	MaxShare float64 `yaml:"max_share"`
 }
 
@@ -842,8 +787,8 @@ type CollectionConfig struct {
 	// Delay between removing a file from the catalog and deleting its object. Must be longer than
 	// query.timeout and sql.max_timeout, so that running queries can still read their files.
 	Grace Duration `yaml:"grace"`
-	// Safety limit: the largest fraction of all stored bytes that one run can delete. A run that exceeds
-	// it is blocked. Files replaced by compaction or expired by a size limit do not count.
+	// Safety limit: the largest fraction of all stored bytes that one run can delete. Files replaced by
+	// compaction or expired by a size limit do not count.
 	MaxShare float64 `yaml:"max_share"`
 	// The max_share limits do not apply to runs that affect at most this many files, unless a retention
 	// setting has changed.
@@ -872,8 +817,7 @@ type DownsamplingRule struct {
 	Match string `yaml:"match,omitempty"`
 	// Required. Length of each downsampling interval. Must be greater than 0 and divide 24h evenly.
 	Resolution Duration `yaml:"resolution"`
-	// Required. Minimum age at which samples are downsampled. It counts from the end of the last day with
-	// data in their compacted day, week or month. Must be greater than 0.
+	// Required. Minimum age at which samples are downsampled. Must be greater than 0.
 	After Duration `yaml:"after"`
 	// Keep the raw samples after downsampling. Defaults to true. If false, only the downsampled data
 	// remains. An explicit true overrides false in every other rule that matches a series.
@@ -885,7 +829,7 @@ type DownsamplingRule struct {
 
 // SelfMonitoringConfig is the section self_monitoring.
 type SelfMonitoringConfig struct {
-	// Enable self-monitoring. The --self-monitoring flag takes precedence.
+	// Enable self-monitoring.
 	Enabled bool `yaml:"enabled"`
 	// Interval between self-scrapes. Must be at least 1s.
 	Interval Duration `yaml:"interval"`
@@ -893,7 +837,7 @@ type SelfMonitoringConfig struct {
 
 // RuntimeConfig is the section runtime.
 type RuntimeConfig struct {
-	// Go garbage collection target (GOGC), at least 10. Lower values use less memory and more CPU.
+	// Go garbage collection target (GOGC), at least 10.
 	GCPercent int `yaml:"gc_percent" rare:"yes"`
 	// Total memory for the server and its SQL workers, at least 64MiB. The part that is not reserved for
 	// SQL workers becomes the Go memory limit. 0B means 90% of the container's or machine's memory,
@@ -906,7 +850,7 @@ type RuntimeConfig struct {
 
 // LogConfig is the section log.
 type LogConfig struct {
-	// Minimum severity to log: debug, info, warn or error. The --log.level flag takes precedence.
+	// Minimum severity to log: debug, info, warn or error.
 	Level string `yaml:"level"`
 }
 

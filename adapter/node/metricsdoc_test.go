@@ -93,12 +93,29 @@ type metric struct {
 	labels           []string
 }
 
+// These parts of a help text only repeat the columns Type and Labels.
+var (
+	countPrefix = regexp.MustCompile(`^(Total number of|Number of) `)
+	labelSuffix = regexp.MustCompile(`, by [a-z ]+\.$`)
+)
+
+func (m metric) description() string {
+	text := countPrefix.ReplaceAllString(m.help, "")
+	if len(m.labels) > 0 {
+		text = labelSuffix.ReplaceAllString(text, ".")
+	}
+	if text == "" {
+		return "" // declaredMetrics reports this.
+	}
+	return strings.ToUpper(text[:1]) + text[1:]
+}
+
 func (m metric) row() string {
 	labels := ""
 	if len(m.labels) > 0 {
 		labels = "`" + strings.Join(slices.Sorted(slices.Values(m.labels)), "`, `") + "`"
 	}
-	return fmt.Sprintf("| `%s` | %s | %s | %s |\n", m.name, m.kind, labels, strings.ReplaceAll(m.help, "|", `\|`))
+	return fmt.Sprintf("| `%s` | %s | %s | %s |\n", m.name, m.kind, labels, strings.ReplaceAll(m.description(), "|", `\|`))
 }
 
 // declaredMetrics finds the metrics declared with instrument.Factory or prometheus.NewDesc, by name.
