@@ -278,13 +278,14 @@ func TestSizeLimitKeepsWhatFitsAfterDownsamplingModel(t *testing.T) {
 
 // The finer aggregates fit beside the coarse ones, but not beside the raw samples. Retention runs after every job.
 func TestSizeLimitKeepsHistoryBesideAFinerResolution(t *testing.T) {
-	const days, finerResolution = 11, 30 * time.Minute
-	finer := dropRule(finerResolution, nil)
+	finer := dropRule(30*time.Minute, nil)
 	finer.KeepSamples = true
 	for name, rulesComeFirst := range map[string]bool{"import under the rules": true, "new rules": false} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			w := newDownsamplingWorld(t, seed.Rand(t), "m")
+			w.limit, w.disk = worldDayRows*9*4/3, 0 // One day of raw samples takes three quarters.
+			w.start()
 			addRules := func() {
 				w.rules = []plan.Rule{finer, dropRule(6*time.Hour, nil)}
 				w.start()
@@ -292,15 +293,13 @@ func TestSizeLimitKeepsHistoryBesideAFinerResolution(t *testing.T) {
 			if rulesComeFirst {
 				addRules()
 			}
-			first := series.Day(w.now.UnixMilli()) - days - 1
-			for day := first; day < first+days; day++ {
-				w.importAs(series.UnitDay, 2, scrape(w.r, w.names, day*series.DayMillis, worldStep, worldPerDay), day, day+1)
-			}
+			day := series.Day(w.now.UnixMilli()) - 3
+			w.importAs(series.UnitDay, 2, scrape(w.r, w.names, day*series.DayMillis, worldStep, worldPerDay), day, day+1)
 			if !rulesComeFirst {
 				w.step(2 * time.Hour)
 				addRules()
 			}
-			for range 60 {
+			for range 36 {
 				w.now = w.now.Add(61 * time.Minute)
 				w.must(w.worker.settle(t.Context(), w.worker.now, false, 1))
 				w.must(w.RunOnce(t.Context(), OnceOptions{Expire: true, Collect: true}))
@@ -316,8 +315,8 @@ func TestSizeLimitKeepsHistoryBesideAFinerResolution(t *testing.T) {
 					}
 				}
 			}
-			if raw := totalRows(w.rig.Live(manifest.Samples)); raw != 0 || w.stored() != days*worldDayRows || inFiner != days*worldDayRows {
-				t.Errorf("of %d samples, %d are stored, %d are raw and %d are in the finer aggregates", days*worldDayRows, w.stored(), raw, inFiner)
+			if raw := totalRows(w.rig.Live(manifest.Samples)); raw != 0 || w.stored() != worldDayRows || inFiner != worldDayRows {
+				t.Errorf("of %d samples, %d are stored, %d are raw and %d are in the finer aggregates", worldDayRows, w.stored(), raw, inFiner)
 			}
 		})
 	}
