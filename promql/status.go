@@ -10,14 +10,11 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/model/metadata"
 	"github.com/prometheus/prometheus/model/timestamp"
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"herringbone/internal/form"
-	"herringbone/promql/queryable"
 	"herringbone/storage/series"
 )
 
@@ -72,52 +69,6 @@ var errNoSnapshots = errors.New("snapshots are not supported: use `herringbone b
 
 func (a *API) serveNoSnapshot(w http.ResponseWriter, r *http.Request) {
 	a.respondError(w, r, http.StatusNotImplemented, unavailable, errNoSnapshots)
-}
-
-// serveMetadata answers the metadata of metrics. Prometheus takes it from its
-// scrape targets, we take it from what senders wrote.
-func (a *API) serveMetadata(w http.ResponseWriter, r *http.Request) {
-	limit, err := parseLimit(r, "limit", -1)
-	if err != nil {
-		a.respondError(w, r, http.StatusBadRequest, badData, err)
-		return
-	}
-	perMetric, err := parseLimit(r, "limit_per_metric", -1)
-	if err != nil {
-		a.respondError(w, r, http.StatusBadRequest, badData, err)
-		return
-	}
-	if a.opts.Metadata == nil {
-		a.respond(w, r, map[string][]metadata.Metadata{})
-		return
-	}
-	tenants, err := queryable.TenantsOf(r.Context(), "")
-	if err != nil {
-		a.respondSourceError(w, r, err)
-		return
-	}
-	all, err := queryable.Tenants{Metadatas: a.opts.Metadata}.Metadata(r.Context(), tenants, r.FormValue("metric"), limit)
-	if err != nil {
-		a.respondSourceError(w, r, err)
-		return
-	}
-	a.respond(w, r, byMetric(all, limit, perMetric))
-}
-
-// byMetric groups by metric, at most limit of them if it is not negative, each
-// with at most perMetric entries if that is positive.
-func byMetric(all []series.Metadata, limit, perMetric int) map[string][]metadata.Metadata {
-	found := make(map[string][]metadata.Metadata, len(all))
-	for _, m := range all {
-		known, ok := found[m.Metric]
-		switch {
-		case !ok && limit >= 0 && len(found) >= limit:
-		case perMetric > 0 && len(known) >= perMetric:
-		default:
-			found[m.Metric] = append(known, metadata.Metadata{Type: model.MetricType(m.Type), Help: m.Help, Unit: m.Unit})
-		}
-	}
-	return found
 }
 
 // receiptHeader names what was deleted, once a match[] of delete_series.

@@ -155,6 +155,8 @@ func (s jsonStream) data(data any) {
 		array(s, data, func(text *string) { s.text(*text, escaped) })
 	case []exemplar.QueryResult:
 		array(s, data, s.exemplars)
+	case metadataGroups:
+		s.metadata(data)
 	case *apiv1.QueryData:
 		s.queryData(data)
 	}

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -95,7 +96,7 @@ func (c *Catalog) MetadataHistory(ctx context.Context, tenant series.Tenant, met
 	return c.sightings(ctx, tenant, metric, 0)
 }
 
-// sightings is MetadataHistory. With a positive limit, it reads only that many metrics from the database.
+// sightings is MetadataHistory. With a positive limit, it may stop at that many metrics.
 func (c *Catalog) sightings(ctx context.Context, tenant series.Tenant, metric string, limit int) ([]Sighting, error) {
 	waiting := c.waiting.All() // Before: it may be stored meanwhile.
 	var sightings []Sighting
@@ -127,10 +128,7 @@ func (c *Catalog) sightings(ctx context.Context, tenant series.Tenant, metric st
 // withoutUnread leaves out the waiting metadata of metrics that the limit may have kept from being read. A stored variant of
 // such a metric can be newer than the waiting one.
 func withoutUnread(waiting []observedMetadata, read []Sighting, limit int) []observedMetadata {
-	metrics := map[string]bool{}
-	for i := range read {
-		metrics[read[i].Metric] = true
-	}
+	metrics := metricsOf(read)
 	if len(metrics) < limit {
 		return waiting
 	}
@@ -384,19 +382,40 @@ func variant(m *series.Metadata) string {
 	return hex.EncodeToString(sum[:16])
 }
 
+// readSightings reads all variants of one metric or, if metric is "", of every metric. With a positive limit, it may stop
+// once it has that many metrics.
 func readSightings(ctx context.Context, t *transaction, tenant series.Tenant, metric string, limit int) ([]Sighting, error) {
-	statement := `SELECT metric, long_metric, type, help, unit, first_seen, last_seen FROM metadata WHERE tenant = ?`
-	args := []any{string(tenant)}
-	switch {
-	case metric != "":
-		statement += ` AND metric = ?`
+	if metric != "" {
 		key, _ := db.EncodeKey(metric)
-		args = append(args, key)
-	case limit > 0:
-		// The limit counts metrics, and each needs all its variants. The primary key serves both selections.
-		statement += ` AND metric <= (SELECT max(metric) FROM (SELECT DISTINCT metric FROM metadata WHERE tenant = ? ORDER BY metric LIMIT ?) AS chosen)`
-		args = append(args, string(tenant), int64(limit))
+		return selectSightings(ctx, t, `tenant = ? AND metric = ?`, string(tenant), key)
 	}
+	if limit <= 0 {
+		return selectSightings(ctx, t, `tenant = ?`, string(tenant))
+	}
+	// The limit counts metrics, but the database counts rows, and a metric has one for each variant.
+	for rows := min(limit, math.MaxInt32) + 1; ; rows *= 2 {
+		list, err := selectSightings(ctx, t, `tenant = ? ORDER BY metric LIMIT ?`, string(tenant), int64(rows))
+		if err != nil || len(list) < rows {
+			return list, err
+		}
+		mayBeCut := list[rows-1].Metric
+		list = slices.DeleteFunc(list, func(s Sighting) bool { return s.Metric == mayBeCut })
+		if len(metricsOf(list)) >= limit {
+			return list, nil
+		}
+	}
+}
+
+func metricsOf(list []Sighting) map[string]bool {
+	metrics := map[string]bool{}
+	for i := range list {
+		metrics[list[i].Metric] = true
+	}
+	return metrics
+}
+
+func selectSightings(ctx context.Context, t *transaction, where string, args ...any) ([]Sighting, error) {
+	statement := `SELECT metric, long_metric, type, help, unit, first_seen, last_seen FROM metadata WHERE ` + where
 	rows, err := t.Query(ctx, statement, args...)
 	if err != nil {
 		return nil, err
