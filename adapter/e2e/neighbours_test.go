@@ -47,9 +47,13 @@ func (n *runningNode) warnings(call string) string {
 	return strings.Join(got.Warnings, "; ")
 }
 
-// deleteHost deletes all samples of the metric shared that are of a host.
-func (n *runningNode) deleteHost(host string) error {
-	_, err := n.do(http.MethodPost, "/api/v1/admin/tsdb/delete_series?"+url.Values{"match[]": {fmt.Sprintf("shared{host=%q}", host)}}.Encode(), "", nil)
+// deleteHost deletes all samples of the metric shared that are of some hosts, in one request.
+func (n *runningNode) deleteHost(hosts ...string) error {
+	form := url.Values{}
+	for _, host := range hosts {
+		form.Add("match[]", fmt.Sprintf("shared{host=%q}", host))
+	}
+	_, err := n.do(http.MethodPost, "/api/v1/admin/tsdb/delete_series?"+form.Encode(), "", nil)
 	return err
 }
 
@@ -216,7 +220,8 @@ func TestDeletesReachNodesThatShareTheCatalog(t *testing.T) {
 	write(a, "x", 0)
 	write(a, "y", 0)
 	write(b, "x", 1)
-	if err := b.deleteHost("x"); err != nil {
+	write(a, "z", 0)
+	if err := b.deleteHost("absent", "x", "z"); err != nil {
 		t.Fatal(err)
 	}
 	check(a, `host="y"}0`)
