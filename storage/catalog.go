@@ -61,8 +61,7 @@ type MetadataCatalog interface {
 
 // UsageCatalog reads and records the daily usage of tenants.
 type UsageCatalog interface {
-	Usage(ctx context.Context, of []series.Tenant, day int64, log string) (list []usage.Day, flushed uint64, err error)
-	UsageWithDeleted(ctx context.Context, of []series.Tenant, day int64, log string) (list []usage.Day, flushed uint64, err error)
+	Usage(ctx context.Context, of catalog.UsageSelection, day int64, log string) (list []usage.Day, flushed uint64, err error)
 	RetiredUsage(ctx context.Context, day int64) (catalog.RetiredUsage, error)
 	AddUsage(ctx context.Context, node, token string, list []usage.Day) error
 	SetUsage(ctx context.Context, before catalog.RetiredUsage, list []usage.Day, first int64) error

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
 )
@@ -73,10 +74,10 @@ func TestUsageOfUnknownAndDeletedTenants(t *testing.T) {
 		}
 	}
 	today := series.Day(time.Now().UnixMilli())
-	count := func(saved savedUsage) map[series.Tenant]int64 {
+	count := func(of catalog.UsageSelection) map[series.Tenant]int64 {
 		found := map[series.Tenant]int64{}
 		for day := today - 1; day <= today; day++ {
-			list, _, err := saved(t.Context(), nil, day, "")
+			list, _, err := r.store.catalog.Usage(t.Context(), of, day, "")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -86,10 +87,10 @@ func TestUsageOfUnknownAndDeletedTenants(t *testing.T) {
 		}
 		return found
 	}
-	if got := count(r.store.catalog.Usage); len(got) != 1 || got["created"] != 1 {
+	if got := count(catalog.UsageSelection{}); len(got) != 1 || got["created"] != 1 {
 		t.Errorf("tenants see the queries %v", got)
 	}
-	if got := count(r.store.catalog.UsageWithDeleted); len(got) != 2 || got["deleted"] != 2 {
+	if got := count(catalog.UsageSelection{WithDeleted: true}); len(got) != 2 || got["deleted"] != 2 {
 		t.Errorf("administrators see the queries %v", got)
 	}
 }

@@ -106,9 +106,9 @@ type unflushedCounts struct {
 	samplesByDay
 }
 
-// countUnflushed counts the samples in memory, of some tenants or, with nil, of all. Those that are only in the log are
-// not among them.
-func (s *Store) countUnflushed(tenants []series.Tenant) []*unflushedCounts {
+// countUnflushed counts the samples in memory, of the selected tenants that may have some on the days from … to. Those
+// that are only in the log are not among them.
+func (s *Store) countUnflushed(of catalog.UsageSelection, from, to int64) []*unflushedCounts {
 	s.mu.RLock()
 	var list []*unflushedCounts
 	var generations []*head.Generation
@@ -122,11 +122,15 @@ func (s *Store) countUnflushed(tenants []series.Tenant) []*unflushedCounts {
 	defer view.Close()
 	for i, g := range view.Generations {
 		for _, m := range g.Tenants() {
-			if tenants != nil && !slices.Contains(tenants, m.ID) {
+			selected := of.Tenants == nil || slices.Contains(of.Tenants, m.ID)
+			if !selected || !m.Meets(from*series.DayMillis, (to+1)*series.DayMillis-1) {
 				continue
 			}
 			for _, ms := range m.All() {
-				metric := ms.Labels().Get(promlabels.MetricName)
+				metric := ""
+				if of.Detail == usage.ByMetric {
+					metric = ms.Labels().Get(promlabels.MetricName)
+				}
 				ms.CountDays(func(day int64, n int) { list[i].count(m.ID, metric, day, n) })
 			}
 		}
@@ -161,27 +165,21 @@ func (s *Store) Usage(m *usage.Meter, isLeader func() bool) *Usage {
 // It has all samples of this node, and those that other shards have written to files: an hour later at the latest.
 // What nodes have counted of queries and refusals is a minute old.
 func (u *Usage) Each(ctx context.Context, tenants []series.Tenant, from, to int64, fn func(*usage.Day) error) error {
-	return u.each(ctx, u.store.catalog.Usage, tenants, from, to, fn)
+	return u.EachSelected(ctx, catalog.UsageSelection{Tenants: tenants}, from, to, fn)
 }
 
-// EachWithDeleted is Each, including usage from before a tenant was deleted. It is for administrators only.
-func (u *Usage) EachWithDeleted(ctx context.Context, tenants []series.Tenant, from, to int64, fn func(*usage.Day) error) error {
-	return u.each(ctx, u.store.catalog.UsageWithDeleted, tenants, from, to, fn)
-}
-
-// savedUsage reads one day from the catalog.
-type savedUsage func(ctx context.Context, tenants []series.Tenant, day int64, log string) ([]usage.Day, uint64, error)
-
-func (u *Usage) each(ctx context.Context, saved savedUsage, tenants []series.Tenant, from, to int64, fn func(*usage.Day) error) error {
+// EachSelected is Each for any selection.
+func (u *Usage) EachSelected(ctx context.Context, of catalog.UsageSelection, from, to int64, fn func(*usage.Day) error) error {
 	if u.store.mayMissDeletes() {
 		if err := u.store.current(series.IgnoreNeighbours(ctx), AllTenants); err != nil {
 			return err
 		}
 	}
-	memory := u.store.countUnflushed(tenants) // First: what is flushed meanwhile is told by the catalog, too.
 	today := series.Day(u.store.now().UnixMilli())
-	for day := max(from, today-catalog.UsageDays); day <= to && day <= today+1; day++ {
-		list, err := u.dayUsage(ctx, saved, tenants, day, memory)
+	from, to = max(from, today-catalog.UsageDays), min(to, today+1)
+	memory := u.store.countUnflushed(of, from, to) // First: what is flushed meanwhile is told by the catalog, too.
+	for day := from; day <= to; day++ {
+		list, err := u.dayUsage(ctx, of, day, memory)
 		if err != nil {
 			return err
 		}
@@ -194,8 +192,8 @@ func (u *Usage) each(ctx context.Context, saved savedUsage, tenants []series.Ten
 	return nil
 }
 
-func (u *Usage) dayUsage(ctx context.Context, saved savedUsage, tenants []series.Tenant, day int64, memory []*unflushedCounts) ([]usage.Day, error) {
-	list, flushed, err := saved(ctx, tenants, day, u.store.logName())
+func (u *Usage) dayUsage(ctx context.Context, of catalog.UsageSelection, day int64, memory []*unflushedCounts) ([]usage.Day, error) {
+	list, flushed, err := u.store.catalog.Usage(ctx, of, day, u.store.logName())
 	if err != nil {
 		return nil, err
 	}
@@ -303,13 +301,13 @@ func (u *Usage) CountSeries(ctx context.Context) error {
 		first = today - catalog.UsageDays
 	}
 	stored := u.store.tenants.ofFiles()
-	memory := u.store.countUnflushed(nil)
+	memory := u.store.countUnflushed(catalog.UsageSelection{}, first, today)
 	for day := first; day <= today; day++ {
 		retired, err := u.store.catalog.RetiredUsage(ctx, day)
 		if err != nil {
 			return err
 		}
-		list, err := u.dayUsage(ctx, u.store.catalog.Usage, nil, day, memory)
+		list, err := u.dayUsage(ctx, catalog.UsageSelection{}, day, memory)
 		if err != nil {
 			return err
 		}

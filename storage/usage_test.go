@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/budget"
+	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
 )
@@ -66,6 +67,7 @@ func TestUsageIsWhatARecountFinds(t *testing.T) {
 			if diff := cmp.Diff(samples, use(t, r.store.Usage(nil, nil), 0, today+1, usage.Samples)); diff != "" {
 				t.Fatalf("samples (-sent +told):\n%s", diff)
 			}
+			checkTotals(t, r.store.Usage(nil, nil), today-3, today+1)
 		}
 	}
 	want := map[string]usage.Figures{}
@@ -91,6 +93,46 @@ func TestUsageIsWhatARecountFinds(t *testing.T) {
 		}
 		if diff := cmp.Diff(want, use(t, u, 0, today, usage.ActiveSeries, usage.CreatedSeries)); diff != "" {
 			t.Fatalf("series (-sent +told):\n%s", diff)
+		}
+	}
+	checkTotals(t, u, today-3, today+1)
+}
+
+// checkTotals checks that the totals of each single day equal those in a full report of all days.
+func checkTotals(t *testing.T, u *Usage, from, to int64) {
+	t.Helper()
+	var want, got []usage.Day
+	err := u.Each(t.Context(), nil, from, to, func(d *usage.Day) error {
+		totals := *d
+		totals.Metric, totals.Patterns = nil, nil
+		want = append(want, totals)
+		return nil
+	})
+	for day := from; day <= to && err == nil; day++ {
+		err = u.EachSelected(t.Context(), catalog.UsageSelection{Detail: usage.Totals}, day, day, func(d *usage.Day) error {
+			got = append(got, *d)
+			return nil
+		})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Fatalf("totals (-full report +single days):\n%s", diff)
+	}
+}
+
+func TestUsageOfOtherDaysSkipsUnflushedSeries(t *testing.T) {
+	const today = 100
+	r := newRig(t, func(o *Options) { o.Now = func() time.Time { return time.UnixMilli(today * series.DayMillis) } })
+	r.append(floats("m", today*series.DayMillis))
+	for day, want := range map[int64]int{today - 1: 0, today: 1, today + 1: 0} {
+		counted := 0
+		for _, g := range r.store.countUnflushed(catalog.UsageSelection{}, day, day) {
+			counted += len(g.days)
+		}
+		if counted != want {
+			t.Errorf("day %d: counted the samples of %d days, want %d", day, counted, want)
 		}
 	}
 }

@@ -21,15 +21,18 @@ import (
 // usageOf tells what was used of the days from … to: by the tenants of a request or, where an operator names none, by
 // all.
 func (n *node) usageOf(ctx context.Context, from, to int64, fn func(*usage.Day) error) error {
+	return n.usageIn(ctx, usage.ByMetric, from, to, fn)
+}
+
+// usageIn is usageOf in the given detail.
+func (n *node) usageIn(ctx context.Context, detail usage.Detail, from, to int64, fn func(*usage.Day) error) error {
 	tenants, err := access.TenantFilter(ctx)
 	if err != nil {
 		return err
 	}
 	ctx = catalog.FailFast(ctx) // The caller may hold an SQL worker.
-	if access.IsOperator(ctx) {
-		return n.usage.EachWithDeleted(ctx, tenants, from, to, fn)
-	}
-	return n.usage.Each(ctx, tenants, from, to, fn)
+	of := catalog.UsageSelection{Tenants: tenants, WithDeleted: access.IsOperator(ctx), Detail: detail}
+	return n.usage.EachSelected(ctx, of, from, to, fn)
 }
 
 // usageDays is how many days are told of when nobody asks for others.
@@ -96,7 +99,11 @@ func (n *node) serveUsage(w http.ResponseWriter, r *http.Request) {
 	}
 	out := &usageWriter{query: q, to: w}
 	out.begin()
-	err = n.usageOf(r.Context(), q.from, q.to, out.day)
+	detail := usage.Totals
+	if q.metrics {
+		detail = usage.ByMetric
+	}
+	err = n.usageIn(r.Context(), detail, q.from, q.to, out.day)
 	switch {
 	case err == nil:
 		out.end()

@@ -53,9 +53,9 @@ func suiteErasure(t *testing.T, open Open) {
 		must(err)
 		metadata, err := c.Metadata(ctx, tenant, "", 0)
 		must(err)
-		own, _, err := c.Usage(ctx, []series.Tenant{tenant}, 1, "node")
+		own, _, err := c.Usage(ctx, UsageSelection{Tenants: []series.Tenant{tenant}}, 1, "node")
 		must(err)
-		billed, _, err := c.UsageWithDeleted(ctx, []series.Tenant{tenant}, 1, "node")
+		billed, _, err := c.Usage(ctx, UsageSelection{Tenants: []series.Tenant{tenant}, WithDeleted: true}, 1, "node")
 		must(err)
 		got := fmt.Sprintf("%d files, %d tables, %d tombstones, %d requests, %d metadata, %d usage, %d billed",
 			len(s.Files(tenant, manifest.Samples, math.MinInt64, math.MaxInt64)), len(s.Tables(tenant)), len(s.Tombstones(tenant)),

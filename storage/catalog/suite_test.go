@@ -2221,7 +2221,7 @@ func suiteUsage(t *testing.T, open Open) {
 	}
 	want := func(incomplete bool, samples ...int64) {
 		t.Helper()
-		list, flushed, err := a.Usage(ctx, nil, 7, "node")
+		list, flushed, err := a.Usage(ctx, UsageSelection{}, 7, "node")
 		if err != nil || flushed != 3 || len(list) != len(samples) {
 			t.Fatalf("flushed up to %d, %v, %v", flushed, list, err)
 		}

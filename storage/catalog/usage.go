@@ -47,6 +47,11 @@ func (r *usageRow) checksum(value string) int64 {
 
 // eachUsage visits rows. Of one that is damaged only Incomplete is left: what is added to it later must not fail.
 func eachUsage(ctx context.Context, t *transaction, visit func(*usageRow), where string, args ...any) error {
+	return eachUsageIn(ctx, t, usage.ByMetric, visit, where, args...)
+}
+
+// eachUsageIn is eachUsage in the given detail. Rows without their metrics must not be written back.
+func eachUsageIn(ctx context.Context, t *transaction, detail usage.Detail, visit func(*usageRow), where string, args ...any) error {
 	return t.Each(ctx, "usage", func(row db.Scanner) error {
 		var r usageRow
 		var tenant, value string
@@ -55,7 +60,7 @@ func eachUsage(ctx context.Context, t *transaction, visit func(*usageRow), where
 			return fmt.Errorf("read usage: %w", err)
 		}
 		r.Tenant = series.Tenant(interned(tenant))
-		if r.checksum(value) != sum || json.Unmarshal([]byte(value), &r.Day) != nil {
+		if r.checksum(value) != sum || r.Decode([]byte(value), detail) != nil {
 			r.Day = usage.Day{Tenant: r.Tenant, Day: r.Day.Day, Incomplete: true}
 		}
 		visit(&r)
@@ -194,22 +199,21 @@ func (c *Catalog) SetUsage(ctx context.Context, before RetiredUsage, list []usag
 	return nil
 }
 
-// Usage returns what tenants have used on a day, by tenant; nil are all. It has the samples of segments of the log of
-// a node up to and including flushed. It omits usage from before a tenant was deleted.
-func (c *Catalog) Usage(ctx context.Context, of []series.Tenant, day int64, log string) (list []usage.Day, flushed uint64, err error) {
-	return c.usage(ctx, of, day, log, false)
+// UsageSelection is the part of a day's usage to read. The zero value is all that existing tenants have used.
+type UsageSelection struct {
+	Tenants []series.Tenant // nil means all.
+	// WithDeleted includes usage from before a tenant was deleted. It is for administrators only.
+	WithDeleted bool
+	Detail      usage.Detail
 }
 
-// UsageWithDeleted is Usage, including usage from before a tenant was deleted. It is for administrators only.
-func (c *Catalog) UsageWithDeleted(ctx context.Context, of []series.Tenant, day int64, log string) (list []usage.Day, flushed uint64, err error) {
-	return c.usage(ctx, of, day, log, true)
-}
-
-func (c *Catalog) usage(ctx context.Context, of []series.Tenant, day int64, log string, deleted bool) (list []usage.Day, flushed uint64, err error) {
+// Usage returns what tenants have used on a day, by tenant. It has the samples of segments of the log of a node up to
+// and including flushed.
+func (c *Catalog) Usage(ctx context.Context, s UsageSelection, day int64, log string) (list []usage.Day, flushed uint64, err error) {
 	where, args := `WHERE day = ?`, []any{day}
-	if of != nil {
-		where += ` AND tenant IN (` + db.Placeholders(len(of)) + `)`
-		for _, t := range of {
+	if s.Tenants != nil {
+		where += ` AND tenant IN (` + db.Placeholders(len(s.Tenants)) + `)`
+		for _, t := range s.Tenants {
 			args = append(args, string(t))
 		}
 	}
@@ -218,8 +222,8 @@ func (c *Catalog) usage(ctx context.Context, of []series.Tenant, day int64, log 
 		if flushed, err = readPosition(ctx, t, log); err != nil {
 			return err
 		}
-		return eachUsage(ctx, t, func(r *usageRow) {
-			if r.ofDeletedTenant() && !deleted {
+		return eachUsageIn(ctx, t, s.Detail, func(r *usageRow) {
+			if r.ofDeletedTenant() && !s.WithDeleted {
 				return
 			}
 			if n := len(list); n == 0 || list[n-1].Tenant != r.Tenant {

@@ -315,7 +315,7 @@ type Flush struct {
 }
 
 // Erasure removes a deleted tenant from the catalog, as part of an Edit that does nothing else. Its files are removed and
-// later garbage-collected. Its tables, label fields, metadata and delete requests are dropped, and only UsageWithDeleted returns its usage.
+// later garbage-collected. Its tables, label fields, metadata and delete requests are dropped, and only administrators see its usage.
 type Erasure struct {
 	Tenant series.Tenant
 	// Request is the ID of the delete request that covers all of the tenant's samples. It is the only one that is kept,

@@ -94,6 +94,34 @@ type Day struct {
 	Deleted bool `json:"-"`
 }
 
+// Detail is how much of a Day a caller needs.
+type Detail int
+
+const (
+	// ByMetric is all of it.
+	ByMetric Detail = iota
+	// Totals omits Metric and Patterns, which are nearly all of a Day's size.
+	Totals
+)
+
+// Decode reads a Day from its JSON encoding.
+func (d *Day) Decode(text []byte, detail Detail) error {
+	if detail == ByMetric {
+		return json.Unmarshal(text, d)
+	}
+	// The outer fields hide those of Day that have the same name.
+	return json.Unmarshal(text, &struct {
+		*Day
+		Metric   skipped `json:"metrics"`
+		Patterns skipped `json:"patterns"`
+	}{Day: d})
+}
+
+// skipped discards a JSON value.
+type skipped struct{}
+
+func (*skipped) UnmarshalJSON([]byte) error { return nil }
+
 // Bounds of one Day. What is beyond them counts for the tenant only.
 const (
 	maxMetrics       = 10_000

@@ -1,7 +1,9 @@
 package usage
 
 import (
+	"encoding/json"
 	"fmt"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -58,4 +60,20 @@ func TestUnknownTenantsLeaveRoomForRealOnes(t *testing.T) {
 		}
 	}
 	t.Error("the query of the real tenant was not counted")
+}
+
+func TestDecodeOmitsOnlyTheDetails(t *testing.T) {
+	totals := Day{All: Figures{Samples: 3}, ObservedFrom: 4, Counted: 5, Incomplete: true}
+	full := totals
+	full.Metric, full.Patterns = map[string]Figures{"up": {Samples: 3}}, map[string]int64{"u.*": 1}
+	text, err := json.Marshal(&full)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for detail, want := range map[Detail]Day{ByMetric: full, Totals: totals} {
+		var got Day
+		if err := got.Decode(text, detail); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("detail %d: got %+v, %v, want %+v", detail, got, err, want)
+		}
+	}
 }
