@@ -68,6 +68,21 @@ func TestSubqueriesFetchLittle(t *testing.T) {
 	}
 }
 
+// Each series is selected for at most one of the two times, so their number is no reason to scan the file.
+func TestEndsOfShortSeriesAreReadByIndex(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, nil)
+	var points []point
+	for i := range int64(600) {
+		points = append(points, point{podOf("m", fmt.Sprint("pod-", i)), start + i*minute, 1})
+	}
+	r.write(points...)
+	r.flush()
+	if plan := r.plan("SELECT min(time), max(time) FROM m"); !strings.Contains(plan, "SeriesIndexExec: rows=2 of 2 series") {
+		t.Errorf("got the plan:\n%s", plan)
+	}
+}
+
 // The index has the hours 0 to 95. The first day is deleted, as is the end of pod b, and pod a ends with a staleness marker.
 func TestExtentsComeFromRows(t *testing.T) {
 	t.Parallel()

@@ -63,9 +63,10 @@ func (st *Statement) readsByIndex(r *Table, step *Step) (bool, error) {
 				return true
 			}
 			facts.rows += rowsIn(ref, ranges)
-			facts.repeatedSeries += len(ranges) - 1
-			count += int64(len(ranges))
-			labelBytes += int64(len(ranges)) * e.LabelBytes()
+			selections := overlapping(ref, ranges)
+			facts.repeatedSeries += max(selections-1, 0)
+			count += int64(selections)
+			labelBytes += int64(selections) * e.LabelBytes()
 			facts.memory = loadedBytes(facts.columns, count) + count*selectedSeriesBytes + labelBytes
 			if step.probe {
 				facts.probedSeries = count

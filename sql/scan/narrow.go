@@ -69,7 +69,7 @@ func (r *Table) newMatchers(filter syntax.Filter) (matchers []*labels.Matcher) {
 func (r *Table) keepFew(of *Table) {
 	r.fewInfo.Stale = of.fewInfo.Stale
 	for i, ref := range of.fewInfo.Refs {
-		if len(syntax.Clip(r.ranges, ref.MinT, ref.MaxT)) > 0 && r.matches(of.few[i].Labels()) {
+		if overlapping(ref, r.ranges) > 0 && r.matches(of.few[i].Labels()) {
 			r.few, r.fewInfo.Refs = append(r.few, of.few[i]), append(r.fewInfo.Refs, ref)
 			r.fewInfo.Rows += ref.Rows
 		}

@@ -28,6 +28,16 @@ func (r *Table) rangesIn(f *manifest.File) []series.TimeRange {
 
 func (r *Table) skips(f *manifest.File) bool { return len(r.rangesIn(f)) == 0 }
 
+// overlapping returns the number of ranges in which a series may have samples.
+func overlapping(ref block.Ref, ranges []series.TimeRange) (n int) {
+	for _, t := range ranges {
+		if t.MinT <= ref.MaxT && t.MaxT >= ref.MinT {
+			n++
+		}
+	}
+	return n
+}
+
 // rowsIn estimates how many samples of a series are in the ranges.
 func rowsIn(ref block.Ref, ranges []series.TimeRange) (rows int64) {
 	for _, t := range ranges {
