@@ -34,6 +34,7 @@ type topology struct {
 	nodes  []*runningNode
 	shards [][]*runningNode // The nodes that hold samples.
 	files  int
+	rows   int // In those files.
 }
 
 // The same data gives the same totals in the dashboards and the web UI, and no alert, however many nodes hold it.
@@ -95,14 +96,7 @@ func (s *topology) fill() {
 	for _, shard := range s.shards {
 		shard[0].flush()
 	}
-	for _, n := range s.nodes { // A node learns of the files of other nodes when it next reads the catalog.
-		await(n.t, n.name+" to list the files of all shards", time.Minute, func() error {
-			if rows := fmt.Sprint(n.mustSQL("SELECT coalesce(sum(rows), 0)::BIGINT FROM system.files").Rows[0][0]); rows != strconv.Itoa(topologySeries) {
-				return fmt.Errorf("they have %s rows", rows)
-			}
-			return nil
-		})
-	}
+	s.rows = s.awaitFlushedRows()
 	s.files, s.FileBytes = first.liveFiles()
 	// Any replica may receive the last write, and rate() is exact only for a counter that did not start at zero.
 	for i, n := range slices.Concat(s.shards...) {
@@ -119,6 +113,27 @@ func (s *topology) fill() {
 	for path, text := range scrapes {
 		first.mustDo(http.MethodPost, path, "text/plain", text)
 	}
+}
+
+// awaitFlushedRows returns the number of rows in files once all nodes list the files of all shards. A node learns of the files of other
+// nodes when it next reads the catalog.
+//
+// There can be more rows than samples. Replicas that lose contact, as they may during a slow start, end their generation. A write that
+// finds this out is repeated in the next one, and is in the files of both until they are merged.
+func (s *topology) awaitFlushedRows() (rows int) {
+	await(s.nodes[0].t, "all nodes to list the same files", time.Minute, func() (err error) {
+		var listed []string
+		for _, n := range s.nodes {
+			listed = append(listed, fmt.Sprint(n.mustSQL("SELECT coalesce(sum(rows), 0)::BIGINT FROM system.files").Rows[0][0]))
+		}
+		rows, err = strconv.Atoi(listed[0])
+		allAgree := !slices.ContainsFunc(listed, func(other string) bool { return other != listed[0] })
+		if err == nil && (!allAgree || rows < topologySeries) {
+			err = fmt.Errorf("they list %v rows", listed)
+		}
+		return err
+	})
+	return rows
 }
 
 // writeTopologySeries sends one sample of each series. Every tenth is a native histogram.
@@ -169,7 +184,7 @@ func (s *topology) checkDashboards(t *testing.T) {
 		"writes.json: Samples ingested per second":   samplesPerSecond,
 		"tenants.json: Samples ingested per second":  samplesPerSecond,
 		"tenants.json: Active series":                topologySeries,
-		"tenants.json: Stored rows":                  topologySeries,
+		"tenants.json: Stored rows":                  s.rows,
 		"tenants.json: Storage size":                 s.FileBytes,
 		"tenants.json: Files":                        s.files,
 		"storage.json: Files and tombstones":         s.files,
