@@ -23,7 +23,8 @@ GZIP = {"Accept-Encoding": "gzip"}
 
 
 def cases(data: DataSet) -> Iterator[Case]:
-    for group in (queries, lookups, metadata, exemplars, remote_reads, federation, cardinality):
+    # Federation comes first, because it finds samples only for a limited time. See data.FUTURE_MS.
+    for group in (federation, queries, lookups, metadata, exemplars, remote_reads, cardinality):
         yield from group(data)
 
 

@@ -16,9 +16,9 @@ def notes(name: str, result: Result) -> str:
         found.append("Prometheus reads memory")
     if result.case.compressed:
         sizes = dict(result.response_bytes)
-        excess = sizes.pop(HERRINGBONE) / min(sizes.values())
-        if excess > TOLERATED_RATIO:
-            found.append(f"the response is {excess:.0f} times as large")
+        ours, smallest = sizes.pop(HERRINGBONE), min(sizes.values())
+        if smallest and ours > TOLERATED_RATIO * smallest:  # An empty response is reported as a failure.
+            found.append(f"the response is {ours / smallest:.0f} times as large")
     return "; ".join(filter(None, found))
 
 

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from comparison import FILES, Comparison, compare, problems
 from measure import ALL, Case, Result
+from report import notes
 from servers import HERRINGBONE, PROMETHEUS, VICTORIAMETRICS
 
 CASE = Case("case", lambda server, variant: b"", lambda server, response: None)
@@ -45,3 +46,9 @@ class AnswerTest(unittest.TestCase):
             with self.subTest(name):
                 result = Result(CASE, dict.fromkeys(ALL, 1), dict(zip(ALL, answers, strict=True)))
                 self.assertEqual(not list(problems("case", {"case": result})), agree)
+
+    def test_sizes_of_compressed_responses(self) -> None:
+        for theirs, note in (10, "the response is 10 times as large"), (60, ""), (0, ""):
+            with self.subTest(theirs):
+                result = Result(replace(CASE, compressed=True), response_bytes={HERRINGBONE: 100, PROMETHEUS: theirs})
+                self.assertEqual(notes("case", result), note)
