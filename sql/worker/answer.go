@@ -250,14 +250,14 @@ type Rows struct {
 	schema *arrow.Schema // That of reader, after QueryOptions.Rename.
 	opts   QueryOptions
 
-	ahead    []arrow.RecordBatch // Read by Query, not yet by Next.
-	batch    arrow.RecordBatch
-	rows     int64
-	bytes    int64
-	body     []byte // Of the last message. After a batch has been read, that is the batch and not a dictionary.
-	spare    []byte // Memory that the next message may overwrite.
-	done     bool
-	err      error
+	ahead []arrow.RecordBatch // Read by Query, not yet by Next.
+	batch arrow.RecordBatch
+	rows  int64
+	bytes int64
+	body  []byte // Of the last message. After a batch has been read, that is the batch and not a dictionary.
+	spare []byte // Memory that the next message may overwrite.
+	done  bool
+	err   error
 }
 
 // Query runs one statement. It returns when the columns are known: the first rows
