@@ -138,7 +138,7 @@ func (q *query) cancelled(err error) error {
 //
 // Errors: of the statement's, a *syntax.Error or a *duck.Error; else the classes of
 // package series, context.DeadlineExceeded, context.Canceled, worker.ErrDied.
-func (e *Engine) Run(ctx context.Context, tenant series.Tenant, r Request) (_ *Answer, err error) {
+func (e *Engine) Run(ctx context.Context, tenant series.Tenant, r Request) (answer *Answer, err error) {
 	most, timeout := *e.limits.Load(), r.Timeout
 	if timeout == 0 {
 		timeout = most.Timeout
@@ -166,9 +166,12 @@ func (e *Engine) Run(ctx context.Context, tenant series.Tenant, r Request) (_ *A
 	}
 	q.schema = e.tables.Schema(ctx, tenant)
 	defer func() {
-		if err != nil {
+		switch {
+		case err != nil:
 			err = q.cancelled(filter.Redact(err))
 			q.end(err)
+		case answer == nil: // A panic, which the server survives. It must not keep an SQL process from other statements.
+			q.end(errors.New("internal error"))
 		}
 	}()
 	return q.run()

@@ -21,16 +21,17 @@ type Test struct {
 	Values []string
 }
 
-// Matcher passes the series that t passes.
-func (t Test) Matcher() *labels.Matcher {
+// Matcher passes the series that t passes. It fails if the values are too much for a regular expression. A test only saves
+// reading, so the caller can then do without it.
+func (t Test) Matcher() (*labels.Matcher, error) {
 	if len(t.Values) == 1 {
-		return labels.MustNewMatcher(labels.MatchEqual, t.Label, t.Values[0])
+		return labels.NewMatcher(labels.MatchEqual, t.Label, t.Values[0])
 	}
 	quoted := make([]string, len(t.Values))
 	for i, v := range t.Values {
 		quoted[i] = regexp.QuoteMeta(v)
 	}
-	return labels.MustNewMatcher(labels.MatchRegexp, t.Label, strings.Join(quoted, "|"))
+	return labels.NewMatcher(labels.MatchRegexp, t.Label, strings.Join(quoted, "|"))
 }
 
 // View is how one table is read in one query.

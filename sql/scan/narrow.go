@@ -25,9 +25,6 @@ import (
 // They share nothing else. Masks and extracts cover only the filter of the table that they were made for.
 
 // part returns a new table with the rows of r that also pass a filter.
-//
-// The filter's conditions on labels only save reading, and do not become tests of the view. The statement's own conditions remove
-// the other rows, and testing a long list of values would make a scan slower.
 func (r *Table) part(filter syntax.Filter) *Table {
 	p := &Table{
 		st: r.st, ref: r.ref, view: r.view, table: r.table, opened: map[string]*plan.Source{},
@@ -36,23 +33,40 @@ func (r *Table) part(filter syntax.Filter) *Table {
 	}
 	p.ref.Filter = r.ref.Filter.Within(filter.Ranges)
 	p.ranges = sampleRanges(p.ref.Filter, p.table.Resolution)
-	p.learned = r.newMatchers(filter)
+	p.learned, p.lists = r.newMatchers(filter)
 	p.narrow = slices.Concat(r.narrow, p.learned)
 	p.keepFew(r)
 	if r.table.Resolution > 0 {
 		p.files = slices.DeleteFunc(slices.Clone(r.files), p.skips)
 	}
 	r.st.prune(p)
+	p.lacksSources = len(p.files) < len(r.files) || len(p.few) < len(r.few)
 	return p
 }
 
-// newMatchers returns the conditions of a filter on labels that r does not have yet.
-func (r *Table) newMatchers(filter syntax.Filter) (matchers []*labels.Matcher) {
+// viewTests returns the tests of a view over r.sources.
+//
+// The statement's own conditions remove the series that a learned list excludes, but only after expressions have seen them. If some
+// of their rows were left out, those could fail on an overwritten sample or a partial sum, so the view must test the list. Otherwise
+// it does not, because a long list makes a scan slower.
+func (r *Table) viewTests() []plan.Test {
+	hasExtract := slices.ContainsFunc(r.sources, func(s *plan.Source) bool { return s.Extract != nil })
+	if hasPartialSeries := r.lacksSources || r.pruned.bySeries > 0 || hasExtract; hasPartialSeries {
+		return slices.Concat(r.tests, r.lists)
+	}
+	return r.tests
+}
+
+// newMatchers returns the conditions of a filter on labels that r does not have yet, and the lists of values among them.
+func (r *Table) newMatchers(filter syntax.Filter) (matchers []*labels.Matcher, lists []plan.Test) {
 	for _, t := range filter.Labels {
 		test := plan.Test{Label: r.labelOf(t.Column), Values: t.Values}
 		same := func(o plan.Test) bool { return o.Label == test.Label && slices.Equal(o.Values, test.Values) }
-		if test.Label != "" && !slices.ContainsFunc(r.tests, same) {
-			matchers = append(matchers, test.Matcher())
+		if test.Label == "" || slices.ContainsFunc(r.tests, same) {
+			continue
+		}
+		if m, err := test.Matcher(); err == nil {
+			matchers, lists = append(matchers, m), append(lists, test)
 		}
 	}
 	for _, m := range (&syntax.Table{Filter: filter}).OtherMatchers() {
@@ -62,7 +76,7 @@ func (r *Table) newMatchers(filter syntax.Filter) (matchers []*labels.Matcher) {
 			matchers = append(matchers, m)
 		}
 	}
-	return matchers
+	return matchers, lists
 }
 
 // keepFew gives r the series that it may need among the few unflushed ones of another table.
@@ -94,6 +108,7 @@ func (r *Table) Scout(use syntax.Table) (scout *Table, name string) {
 	r.st.scouts++
 	name = fmt.Sprintf("__scout_%d", r.st.scouts)
 	scout = r.part(use.Filter)
+	scout.lists = nil // Its own query has those conditions.
 	scout.view, scout.viewed, scout.ref.Columns = "main."+name, true, use.Columns
 	scout.table.Columns = slices.DeleteFunc(slices.Clone(r.table.Columns), func(c plan.Column) bool { return c.Kind == plan.Key })
 	return scout, name

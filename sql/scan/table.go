@@ -39,7 +39,11 @@ type Table struct {
 	narrow []*labels.Matcher
 	// learned are those of narrow that come from a first look. Files without a series that satisfies them are left out.
 	learned []*labels.Matcher
-	pinned  bool // It has only the rows that Look has found, even if it is read by index. See narrow.go.
+	// lists are the lists of values among learned. See viewTests.
+	lists []plan.Test
+	// lacksSources is set if narrowing has left out a file or an unflushed series.
+	lacksSources bool
+	pinned       bool // It has only the rows that Look has found, even if it is read by index. See narrow.go.
 
 	few       []series.Series  // A copy of the unflushed rows, if they are too few for a file.
 	fewInfo   plan.Memory      // What they are.
@@ -108,8 +112,9 @@ func (r *Table) restrict(filter restrict.Filter) {
 	for _, t := range r.ref.Filter.Labels {
 		if label := r.labelOf(t.Column); label != "" {
 			test := plan.Test{Label: label, Values: t.Values}
-			r.tests = append(r.tests, test)
-			r.matchers = append(r.matchers, test.Matcher())
+			if m, err := test.Matcher(); err == nil {
+				r.tests, r.matchers = append(r.tests, test), append(r.matchers, m)
+			}
 		}
 	}
 	if selectors := filter.Alternatives(); len(selectors) == 1 {

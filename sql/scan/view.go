@@ -180,7 +180,7 @@ func (st *Statement) overlapGroups(r *Table, sources []*plan.Source) (groups []p
 // execView makes the view of r over r.sources. v has its columns and times.
 func (st *Statement) execView(r *Table, v plan.View) error {
 	r.viewed = true
-	v.Sources, v.Groups, v.Ranges, v.Tests = r.sources, r.groups, r.ranges, r.tests
+	v.Sources, v.Groups, v.Ranges, v.Tests = r.sources, r.groups, r.ranges, r.viewTests()
 	if v.Table.Resolution == 0 {
 		v.Unused = st.unusedLabels(r)
 	}

@@ -49,8 +49,11 @@ func exemplarRows(ctx context.Context, found []series.ExemplarSeries) ([]exempla
 func writeExemplars(ctx context.Context, ts *Schema, w io.Writer, f syntax.Filter) error {
 	all := []*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, labels.MetricName, ".*")}
 	for _, t := range f.Labels {
-		if strings.EqualFold(t.Column, plan.NameColumn) {
-			all = []*labels.Matcher{plan.Test{Label: labels.MetricName, Values: t.Values}.Matcher()}
+		if !strings.EqualFold(t.Column, plan.NameColumn) {
+			continue
+		}
+		if m, err := (plan.Test{Label: labels.MetricName, Values: t.Values}).Matcher(); err == nil {
+			all = []*labels.Matcher{m}
 		}
 	}
 	found, err := ts.store.SelectExemplars(ctx, ts.tenant, f.MinT, f.MaxT, all)
