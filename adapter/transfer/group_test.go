@@ -128,9 +128,12 @@ func TestImportRefusesBlocksOfAnUnknownServer(t *testing.T) {
 	scrapedBlock(t, mixed, `"cluster": "eu"`, from, 30, up)
 	scrapedBlock(t, mixed, "", from+65_000, 1, up)
 	addEmptyHead(t, mixed)
-	pair, stray := t.TempDir(), t.TempDir()
-	scrapedBlock(t, pair, "", from, 16, up)
-	scrapedBlock(t, pair, "", from+70, 15, up)
+	pair, pairWithWAL, stray := t.TempDir(), t.TempDir(), t.TempDir()
+	for _, dir := range []string{pair, pairWithWAL} {
+		scrapedBlock(t, dir, "", from, 16, up)
+		scrapedBlock(t, dir, "", from+70, 15, up)
+	}
+	addEmptyHead(t, pairWithWAL)
 	scrapedBlock(t, stray, `"cluster": "x"`, from+65_000, 1, up)
 	editMeta(t, stray, `"level": 1`, `"hints": ["from-out-of-order"], "level": 1`)
 	scrapedBlock(t, stray, `"cluster": "y"`, from, 30, up)
@@ -141,7 +144,8 @@ func TestImportRefusesBlocksOfAnUnknownServer(t *testing.T) {
 	editMeta(t, exports, `"level": 1`, `"hints": ["from-out-of-order", "from-selected-series"], "level": 1`)
 	for dir, reason := range map[string]string{
 		late: "only blocks of out-of-order samples", mixed: "which has none", pair: "from its own directory", stray: "until your compactor",
-		exports: "from its own directory",
+		pairWithWAL: "from its own directory",
+		exports:     "from its own directory",
 	} {
 		m := &seriestest.Memory{}
 		run := newImport(t, dir, newTestNode(t, m, nil))

@@ -209,10 +209,14 @@ func (i *Import) importPrometheus(ctx context.Context) (err error) {
 		for _, b := range g.blocks {
 			members = append(members, loaded[b])
 		}
+		p := g.part(members)
+		if err := i.rejectUnlabelledReplicas(ctx, g, p); err != nil {
+			return err
+		}
 		if g.external.IsEmpty() {
-			own = append(own, g.part(members))
+			own = append(own, p)
 		} else {
-			labelled = append(labelled, g.part(members))
+			labelled = append(labelled, p)
 		}
 	}
 	if err := i.rejectUnknownServer(labelled, append(own, db.head())); err != nil {

@@ -14,11 +14,10 @@ import (
 // on recorded evidence:
 //
 //   - They have the same external labels, which Thanos requires to differ between servers.
-//   - They have none, and are in a data directory with a WAL, whose server merges them for its own queries.
-//   - They have none, and all but one are marked as out-of-order samples.
+//   - They have none, and are marked as out-of-order samples. Those belong to the in-order blocks that they overlap.
 //
-// Other blocks without external labels are merged only if that interleaves no samples, so that it does not matter whose they are.
-// This file refuses the rest.
+// In-order blocks without external labels are merged only if that interleaves no samples, so that it does not matter whose they are.
+// A WAL beside them is no evidence, because two data directories may have been copied into one. This file refuses the rest.
 
 // isLate reports whether a block has a server's out-of-order samples.
 func isLate(b *Block) bool {
