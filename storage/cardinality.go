@@ -42,7 +42,8 @@ func (s *Store) ownCardinality(ctx context.Context, t series.Tenant, names []str
 	s.observeIndexGaps()
 	knowsDeletes := s.freeDeletedSeries(ctx)
 	allLoaded := s.canView(t, head.NeedEverything()) == nil
-	if !knowsDeletes || !allLoaded || s.gaps.affect(t) {
+	mayBeBehind := !s.ownLog() && s.holdsSuperseded() // Before the gaps, which open before such a generation is dropped.
+	if !knowsDeletes || !allLoaded || mayBeBehind || s.gaps.affect(t) {
 		return nil, nil
 	}
 	known := s.known.Tenant(t)

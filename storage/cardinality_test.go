@@ -2,6 +2,7 @@ package storage
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"math"
 	"sync/atomic"
@@ -10,6 +11,7 @@ import (
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 	"herringbone/storage/shardrpc"
 )
@@ -129,6 +131,12 @@ func TestActiveSeriesAreNotCountedWhileTheIndexHasAGap(t *testing.T) {
 		"restart":                        func(r *rig) { r.close(); r.open() },
 		"delete":                         deleteFrom(math.MinInt64),
 		"delete of its only few samples": deleteFrom(start - 100),
+		"skipped generations": func(r *rig) {
+			active, err := r.store.Generation()
+			if err = errors.Join(err, r.store.Follow(active+2)); err != nil {
+				r.t.Fatal(err)
+			}
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var now atomic.Int64
@@ -156,5 +164,24 @@ func TestActiveSeriesAreNotCountedWhileTheIndexHasAGap(t *testing.T) {
 				t.Errorf("in the end: got %v", got)
 			}
 		})
+	}
+}
+
+func TestMissedFrames(t *testing.T) {
+	flushes := catalog.Flushes{Recent: []catalog.Flush{{Segment: 1, Through: 1, Frames: map[uint64]uint64{7: 3, 8: 1}}}}
+	for name, c := range map[string]struct {
+		segment uint64
+		held    map[uint64]uint64
+		want    bool
+	}{
+		"all frames":             {1, map[uint64]uint64{7: 3, 8: 1}, false},
+		"also rejected ones":     {1, map[uint64]uint64{7: 4, 8: 1, 9: 1}, false},
+		"not the last of one":    {1, map[uint64]uint64{7: 2, 8: 1}, true},
+		"nothing of one origin":  {1, map[uint64]uint64{7: 3}, true},
+		"a flush without record": {2, map[uint64]uint64{7: 3, 8: 1}, true},
+	} {
+		if got := missedFrames(&flushes, c.segment, c.held); got != c.want {
+			t.Errorf("%s: got %t, want %t", name, got, c.want)
+		}
 	}
 }

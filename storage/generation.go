@@ -161,6 +161,9 @@ func (s *Store) Follow(generation uint64) error {
 	if s.active.seq >= generation {
 		return nil
 	}
+	if skipsSome := generation > s.active.seq+1; skipsSome {
+		s.gaps.open(AllTenants, s.now())
+	}
 	s.nextSeq = max(s.nextSeq, generation)
 	if err := s.rotateLocked(); err != nil {
 		return err

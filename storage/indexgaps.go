@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -14,6 +15,7 @@ import (
 //
 //   - After a start, the index lacks the series that were flushed before.
 //   - After a change of the shard layout, a series can be in the index of its old shard, its new one, or both.
+//   - After a replica was cut off, it lacks the series of the writes that the others flushed in the meantime.
 //   - After a delete, it can have series whose samples are gone, and whose labels must not be shown any more.
 //
 // A gap closes by itself. Once SeriesIdle has passed, each of those series has either been written again or become idle, and the
@@ -68,4 +70,27 @@ func (s *Store) observeIndexGaps() {
 		g.openLocked(AllTenants, s.now())
 	}
 	g.layout = layout
+}
+
+// missedFrames reports whether the flush of a segment may have had writes that this node has not seen. held has the number of the
+// last frame in its memory, by origin.
+func missedFrames(flushes *catalog.Flushes, segment uint64, held map[uint64]uint64) bool {
+	flush, known := flushes.Of(segment)
+	for origin, last := range flush.Frames {
+		if last > held[origin] {
+			return true
+		}
+	}
+	return !known
+}
+
+// holdsSuperseded reports whether a generation in memory has been flushed, so that dropSuperseded may yet find a gap.
+func (s *Store) holdsSuperseded() bool {
+	flushed := s.Flushed()
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if len(s.frozen) > 0 {
+		return s.frozen[0].seq <= flushed
+	}
+	return s.active != nil && s.active.seq <= flushed
 }

@@ -88,8 +88,14 @@ func (s *Store) flushEdit(segment, position uint64, frames map[uint64]uint64) ma
 // keepUnflushed sets a superseded segment aside unless its writes are in files. If frames is nil, it reads the segment.
 func (s *Store) keepUnflushed(ctx context.Context, segment uint64, frames map[uint64]uint64) error {
 	flushes, err := s.catalog.Flushes(ctx, s.logName())
-	if err != nil || !flushes.Identifies(segment) {
+	if err != nil {
 		return err
+	}
+	if !s.ownLog() && missedFrames(flushes, segment, frames) {
+		s.gaps.open(AllTenants, s.now())
+	}
+	if !flushes.Identifies(segment) {
+		return nil
 	}
 	if frames == nil {
 		frames = map[uint64]uint64{}

@@ -106,6 +106,6 @@ func parseRequest(body []byte) (r request, selectors [][]*labels.Matcher, err er
 func (r *request) query(matchers []*labels.Matcher) series.Query {
 	return series.Query{
 		Matchers: matchers, MinT: r.MinT, MaxT: r.MaxT, Newest: r.Newest, NoSamples: r.NoSamples,
-		Limit: r.Limit, Unsorted: r.Limit == 0, // A limit keeps the series that sort first, as it does on one node.
+		Limit: r.Limit, Unsorted: r.Limit == 0,
 	}
 }
