@@ -151,3 +151,21 @@ func TestLookupsAgreeWithSelect(t *testing.T) {
 		}
 	}
 }
+
+func TestLimitedLookupTakesTheNewestSeries(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, nil)
+	for day, pods := range [][]string{{"a", "b"}, {"x", "y", "z"}} {
+		for _, pod := range pods {
+			r.append(podSamples(pod, historyFirstDay+int64(day), []float64{1}))
+		}
+		r.flush()
+	}
+	var pods []string
+	for _, ls := range selectLabels(t, r.store, series.Query{MinT: math.MinInt64, MaxT: math.MaxInt64, NoSamples: true, Limit: 2}) {
+		pods = append(pods, ls.Get("pod"))
+	}
+	if !slices.Equal(pods, []string{"x", "y"}) {
+		t.Errorf("got the pods %v, want the first two of the newest file", pods)
+	}
+}

@@ -274,7 +274,7 @@ func (l *lookup) confirm(candidates spans) (matched spans, err error) {
 // on demand, and a caller that needs many reserves Entry.LabelBytes for each. Other series are copied, so that a narrow query holds no
 // block. Their label sets come from pool, which all files of a query should share.
 //
-// If the query needs only labels and has a limit, Find may stop when it has found that many series.
+// If the query needs only labels and has a limit, Find returns at most that many series.
 func (f *File) Find(ctx context.Context, q *series.Query, pool *LabelPool) ([]Entry, error) {
 	return f.find(ctx, q, pool, f.file.Form.readableRange(q))
 }
@@ -287,8 +287,12 @@ func (f *File) find(ctx context.Context, q *series.Query, pool *LabelPool, reada
 			l.window = firstWindow
 		}
 		return l.each(l.candidates, func(n int, matches []int32) error {
-			x, count := l.current, int64(len(matches))
-			dense := x.isMostlyNeeded(matches, readable)
+			x := l.current
+			dense := x.isMostlyNeeded(matches, readable) // Whatever the limit, because sharing the block is cheaper than copying.
+			if limited {
+				matches = matches[:min(len(matches), q.Limit-len(found))]
+			}
+			count := int64(len(matches))
 			bytes := count*entryBytes + x.tableBytes + int64(x.series())*labelCacheBytes
 			if !dense {
 				bytes = count*(entryBytes+copiedSeriesBytes) + x.groupBytes(matches, readable)

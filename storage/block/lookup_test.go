@@ -455,3 +455,14 @@ func FuzzSplitIndex(f *testing.F) {
 		readEverything(r)
 	})
 }
+
+func TestFindStopsAtTheLimit(t *testing.T) {
+	for _, blockSeries := range []int{0, 16} {
+		f := write(t, Options{BlockSeries: blockSeries}, podSeries(50))
+		q := query(nil, minTime, maxTime)
+		q.NoSamples, q.Limit = true, 21
+		if found := orPanic(f.cached(bytes.NewReader(f.bytes), 1<<20).Find(t.Context(), q, new(LabelPool))); len(found) != q.Limit {
+			t.Errorf("blocks of %d: found %d series, want %d", blockSeries, len(found), q.Limit)
+		}
+	}
+}

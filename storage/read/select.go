@@ -154,8 +154,8 @@ const prefetchFrom = 8
 // openFiles opens files for the set and returns each one's matching series. If only a limited number of label sets is needed, it
 // stops at the newest files that have enough.
 func (s *seriesSet) openFiles(ctx context.Context, snapshot *manifest.Snapshot, files []*manifest.File) ([][]hit, error) {
-	firstRound := len(files)
-	if s.query.NoSamples && s.query.Limit > 0 {
+	firstRound, limited := len(files), s.query.NoSamples && s.query.Limit > 0
+	if limited {
 		firstRound = firstLimitedRound
 		slices.SortStableFunc(files, func(a, b *manifest.File) int { return cmp.Compare(b.MaxT, a.MaxT) })
 	}
@@ -181,28 +181,38 @@ func (s *seriesSet) openFiles(ctx context.Context, snapshot *manifest.Snapshot, 
 		f := scan.open.Entry
 		s.trace.Opened(series.TracedFile{Name: f.Name, Level: f.Level, Rows: f.Rows, MinT: f.MinT, MaxT: f.MaxT, Series: int64(len(scan.found))})
 	}
-	return lists[:len(s.scans)], nil
+	lists = lists[:len(s.scans)]
+	if limited { // A round searches many files, and merging their series by label costs more than finding them.
+		lists, _ = listsWithSeries(lists, s.query.Limit)
+	}
+	return lists, nil
 }
 
 // hasSeries reports whether the lists have at least n different series.
 func hasSeries(lists [][]hit, n int) bool {
+	_, enough := listsWithSeries(lists, n)
+	return enough
+}
+
+// listsWithSeries returns the first lists that together have n different series, or all lists if there are fewer.
+func listsWithSeries(lists [][]hit, n int) (first [][]hit, enough bool) {
 	hits := 0
 	for _, list := range lists {
 		hits += len(list)
 	}
 	if hits < n {
-		return false
+		return lists, false
 	}
 	seen := make(map[series.Identity]struct{}, n)
-	for _, list := range lists {
+	for k, list := range lists {
 		for i := range list {
 			seen[list[i].identity()] = struct{}{}
 			if len(seen) >= n {
-				return true
+				return lists[:k+1], true
 			}
 		}
 	}
-	return false
+	return lists, false
 }
 
 func (s *seriesSet) openFile(ctx context.Context, f *manifest.File, spanned bool) (*fileScan, error) {
