@@ -406,6 +406,7 @@ func (w *appender) define() error {
 func (w *appender) keepAll(b *series.Batch) {
 	samples, histograms, exemplars := b.Samples, b.Histograms, b.Exemplars
 	w.written, w.unknown = series.Written{}, 0
+	w.floats = slices.Grow(w.floats, len(samples)) // Growing by append would allocate five times as much for a large batch.
 	if w.layer > 0 {
 		w.findLast(b)
 	}

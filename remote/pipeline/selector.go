@@ -27,8 +27,8 @@ type labelValues struct {
 	name   string
 	series int // How many series in a row have the label, from the first one on. It stops growing at too many values.
 	values []string
-	known  map[string]struct{}
-	last   string // Consecutive series have most values in common.
+	known  map[string]int // Indexes in values.
+	last   string         // Consecutive series have most values in common.
 	bytes  int
 }
 
@@ -58,16 +58,19 @@ func (s *Selector) find(name []byte, position int) *labelValues {
 	if s.series > 0 || len(s.common) >= maxSelectorLabels && string(name) != metricName {
 		return nil
 	}
-	s.common = append(s.common, labelValues{name: string(name), known: map[string]struct{}{}})
+	s.common = append(s.common, labelValues{name: string(name), known: map[string]int{}})
 	return &s.common[len(s.common)-1]
 }
 
 func (l *labelValues) add(value []byte) {
 	if l.last != string(value) {
-		l.last = string(value)
-		if l.known[l.last] = struct{}{}; len(l.known) > len(l.values) {
-			l.values, l.bytes = append(l.values, l.last), l.bytes+len(value)
+		i, found := l.known[string(value)]
+		if !found {
+			i = len(l.values)
+			l.values, l.bytes = append(l.values, string(value)), l.bytes+len(value)
+			l.known[l.values[i]] = i
 		}
+		l.last = l.values[i]
 	}
 	if l.bytes <= maxMatcherBytes || l.name == metricName {
 		l.series++

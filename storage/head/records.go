@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 	"sync"
 
 	"github.com/klauspost/compress/s2"
@@ -68,6 +69,9 @@ func (w *RecordWriter) add(encode func(b []byte) []byte) {
 	binary.BigEndian.PutUint32(w.buf[at:], uint32(len(w.buf)-at-lengthBytes))
 }
 
+// usualFloatBytes is enough for most samples in a record: a value, and the differences of reference and time.
+const usualFloatBytes = 16
+
 // Floats adds samples of floats.
 func (w *RecordWriter) Floats(samples []record.RefSample, withStarts bool) {
 	if len(samples) == 0 {
@@ -77,6 +81,7 @@ func (w *RecordWriter) Floats(samples []record.RefSample, withStarts bool) {
 	if withStarts {
 		enc = &w.starts
 	}
+	w.buf = slices.Grow(w.buf, usualFloatBytes*len(samples))
 	w.add(func(b []byte) []byte { return enc.Samples(samples, b) })
 }
 
