@@ -35,7 +35,7 @@ type Backfilled struct {
 // VisitInBackfillOrder calls visit once for each recording rule, after the rules that it reads, unless they form a cycle.
 // A cycle within a group keeps the order of the group.
 func VisitInBackfillOrder(groups []*Group, visit func(g *Group, index int)) {
-	v, seen := &view{writers: writersOf(groups)}, map[*ruleDefinition]bool{}
+	v, seen := &view{groups: groups}, map[*ruleDefinition]bool{}
 	var walk func(*Group, int)
 	walk = func(g *Group, i int) {
 		d := &g.rules[i]
@@ -43,7 +43,7 @@ func VisitInBackfillOrder(groups []*Group, visit func(g *Group, index int)) {
 			return
 		}
 		seen[d] = true
-		inputs := d.inputs(v.writers[g.Tenant])
+		inputs := d.inputs(v.writersIn(g.Tenant))
 		slices.SortFunc(inputs, func(a, b input) int { // An interrupted run only continues if the order is the same.
 			return cmp.Or(cmp.Compare(a.group.id, b.group.id), cmp.Compare(a.index, b.index))
 		})

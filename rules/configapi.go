@@ -126,11 +126,15 @@ func (m *Manager) serveSet(w http.ResponseWriter, r *http.Request, t series.Tena
 	if err != nil {
 		return err
 	}
-	if err := m.checkStorable(r.Context(), g); err != nil {
+	if err := m.checkStorable(g); err != nil {
+		return err
+	}
+	stored, err := m.parseAsStored(r.Context(), g)
+	if err != nil {
 		return err
 	}
 	row, most := catalog.RuleGroup{Tenant: t, Namespace: g.Namespace, Name: g.Name, Definition: g.definition}, m.opts.Limits(t).RuleGroups
-	return m.change(w, r, t, IgnoredSettings(g), func(rows []catalog.RuleGroup) ([]catalog.RuleGroup, error) {
+	err = m.change(w, r, t, IgnoredSettings(g), func(rows []catalog.RuleGroup) ([]catalog.RuleGroup, error) {
 		if err := m.checkTotalSize(g, rows); err != nil {
 			return nil, err
 		}
@@ -143,6 +147,10 @@ func (m *Manager) serveSet(w http.ResponseWriter, r *http.Request, t series.Tena
 		}
 		return append(rows, row), nil
 	})
+	if err == nil {
+		m.parsed.Store(row, stored) // The next change needs its size while the catalog is locked.
+	}
+	return err
 }
 
 // checkTotalSize returns an error if a tenant's groups would be too large after g is stored.
@@ -163,7 +171,7 @@ func (m *Manager) checkTotalSize(g *Group, rows []catalog.RuleGroup) error {
 	return nil
 }
 
-func (m *Manager) checkStorable(ctx context.Context, g *Group) error {
+func (m *Manager) checkStorable(g *Group) error {
 	for _, name := range []string{g.Namespace, g.Name} {
 		if len(name) > maxNameBytes || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) || name == "." || name == ".." {
 			return series.Errorf(series.ErrInvalid, "invalid name %.60q: namespaces and group names must be at most %d bytes of printable UTF-8, other than . and ..", name, maxNameBytes)
@@ -179,12 +187,19 @@ func (m *Manager) checkStorable(ctx context.Context, g *Group) error {
 	case m.isFile(g.Tenant, g.Namespace):
 		return errReadOnly(g.Namespace)
 	}
-	if stored, err := m.parse(ctx, []byte(g.definition), g.Tenant, g.Namespace, storedParser); ctx.Err() != nil {
-		return ctx.Err()
-	} else if err != nil || stored.definition != g.definition {
-		return series.Errorf(series.ErrInvalid, "group %q cannot be stored, because it changes when it is written as YAML: check its strings for unusual characters", g.Name)
-	}
 	return nil
+}
+
+// parseAsStored returns the group that nodes will read from the catalog if g is stored.
+func (m *Manager) parseAsStored(ctx context.Context, g *Group) (*Group, error) {
+	stored, err := m.parse(ctx, []byte(g.definition), g.Tenant, g.Namespace, storedParser)
+	if ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
+	if err != nil || stored.definition != g.definition {
+		return nil, series.Errorf(series.ErrInvalid, "group %q cannot be stored, because it changes when it is written as YAML: check its strings for unusual characters", g.Name)
+	}
+	return stored, nil
 }
 
 func (m *Manager) isFile(t series.Tenant, namespace string) bool {
@@ -213,11 +228,21 @@ func (m *Manager) serveDelete(w http.ResponseWriter, r *http.Request, t series.T
 	})
 }
 
+// change leaves it to Run to update the view, as on other nodes, because that takes time for every group of every tenant. Requests
+// that read groups update it first, so they see the change. Tenants does not, so a tenant's first and last group update it here.
 func (m *Manager) change(w http.ResponseWriter, r *http.Request, t series.Tenant, warnings []string, f func([]catalog.RuleGroup) ([]catalog.RuleGroup, error)) error {
-	if err := m.opts.Catalog.ChangeRuleGroups(r.Context(), t, f); err != nil {
+	firstOrLast := false
+	err := m.opts.Catalog.ChangeRuleGroups(r.Context(), t, func(rows []catalog.RuleGroup) ([]catalog.RuleGroup, error) {
+		next, err := f(rows)
+		firstOrLast = firstOrLast || len(rows) == 0 || len(next) == 0
+		return next, err
+	})
+	if err != nil {
 		return err
 	}
-	_, _ = m.refresh(r.Context()) // If this fails, Run picks the change up later.
+	if firstOrLast {
+		_, _ = m.refresh(r.Context()) // If this fails, Run picks the change up later.
+	}
 	response := envelope.Success(nil)
 	response.Warnings = warnings
 	envelope.Write(w, http.StatusAccepted, response)

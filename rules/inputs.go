@@ -39,6 +39,12 @@ func writersOf(groups []*Group) map[series.Tenant]map[string][]input {
 	return all
 }
 
+// writersIn returns a tenant's part of writersOf. The index is built on first use, because only evaluations need it.
+func (v *view) writersIn(t series.Tenant) map[string][]input {
+	v.indexWriters.Do(func() { v.writers = writersOf(v.groups) })
+	return v.writers[t]
+}
+
 // inputs returns the rules that may write a series that d selects. They can include d.
 func (d *ruleDefinition) inputs(writers map[string][]input) (found []input) {
 	for _, s := range d.selectors {
@@ -67,7 +73,7 @@ func (v *view) inputsOf(t series.Tenant, d *ruleDefinition) []input {
 	if cached, found := v.inputs.Load(d); found {
 		return cached.([]input)
 	}
-	list := d.inputs(v.writers[t])
+	list := d.inputs(v.writersIn(t))
 	if len(list) <= maxCachedInputs {
 		v.inputs.Store(d, list)
 	}

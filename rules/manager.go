@@ -134,6 +134,7 @@ type Manager struct {
 	opts        Options
 	settings    atomic.Pointer[Settings]
 	view        atomic.Pointer[view]
+	parsed      sync.Map // A cache, from catalog.RuleGroup to *Group, for rows that are newer than view. refresh clears it.
 	metrics     *metrics
 	notifier    *notifier
 	checkpoints *checkpoints
@@ -176,9 +177,11 @@ type view struct {
 	storedAt  series.Deletions // When stored was last confirmed.
 	groups    []*Group         // Sorted by namespace. Groups in files keep their order.
 	byID      map[string]*Group
-	writers   map[series.Tenant]map[string][]input
 	remote    sync.Map // A cache, from group ID to *remoteProgress.
 	inputs    sync.Map // A cache, from *ruleDefinition to []input.
+
+	indexWriters sync.Once
+	writers      map[series.Tenant]map[string][]input // See writersIn.
 }
 
 // New returns a Manager that does nothing until Run is called.
@@ -230,6 +233,7 @@ func (m *Manager) refresh(ctx context.Context) (*view, error) {
 		return m.view.Load(), err
 	}
 	defer m.refreshing.Release(1)
+	defer m.parsed.Clear()
 	old := m.view.Load()
 	// A tenant's groups are deleted before its deletion finishes, so the deletions have to be read first.
 	v := &view{settings: m.settings.Load(), deletions: m.opts.Deletions(), version: old.version, stored: old.stored, storedAt: old.storedAt}
@@ -250,7 +254,7 @@ func (m *Manager) refresh(ctx context.Context) (*view, error) {
 	slices.SortFunc(stored, func(a, b *Group) int { return cmp.Compare(a.Name, b.Name) })
 	v.groups = ofCurrentTenants(slices.Concat(v.settings.Files, stored), v.deletions)
 	slices.SortStableFunc(v.groups, func(a, b *Group) int { return cmp.Compare(a.Namespace, b.Namespace) })
-	v.writers, v.byID = writersOf(v.groups), make(map[string]*Group, len(v.groups))
+	v.byID = make(map[string]*Group, len(v.groups))
 	for _, g := range v.groups {
 		v.byID[g.id] = g
 	}
@@ -270,14 +274,24 @@ func (m *Manager) parseStored(rows []catalog.RuleGroup, known map[catalog.RuleGr
 	for _, row := range rows {
 		g, found := known[row]
 		if !found {
-			var err error
-			if g, err = parseGroup([]byte(row.Definition), row.Tenant, row.Namespace, storedParser); err != nil {
-				m.opts.Logger.Error("ignoring a stored rule group that this version cannot parse", "tenant", row.Tenant, "file", row.Namespace, "group", row.Name, "err", err)
-			}
+			g = m.parseRow(row)
 		}
 		parsed[row] = g
 	}
 	return parsed
+}
+
+// parseRow returns nil for a group that this version cannot parse.
+func (m *Manager) parseRow(row catalog.RuleGroup) *Group {
+	if g, found := m.parsed.Load(row); found {
+		return g.(*Group)
+	}
+	g, err := parseGroup([]byte(row.Definition), row.Tenant, row.Namespace, storedParser)
+	if err != nil {
+		m.opts.Logger.Error("ignoring a stored rule group that this version cannot parse", "tenant", row.Tenant, "file", row.Namespace, "group", row.Name, "err", err)
+	}
+	m.parsed.Store(row, g)
+	return g
 }
 
 // groupsOf returns the current groups of one or more tenants.

@@ -142,7 +142,7 @@ func (m *Manager) newRunner(ctx context.Context, g *Group, from *checkpoint, pre
 // gets none, because its series would disappear until that group is evaluated. Nor does a rule that was removed
 // while the node was stopped, because the series that it has written are known only in memory.
 func (r *runner) orphan(removed *ruleState) {
-	moved := slices.ContainsFunc(r.view.Load().writers[r.group.Tenant][removed.Record], func(in input) bool {
+	moved := slices.ContainsFunc(r.view.Load().writersIn(r.group.Tenant)[removed.Record], func(in input) bool {
 		return in.group.id != r.group.id && labels.Equal(in.group.rules[in.index].labels, removed.labels)
 	})
 	if !moved {
