@@ -89,6 +89,10 @@ func (q *query) describeOnly() (_ *Answer, err error) {
 		empty.Release()
 		return &Answer{query: q, Schema: schema, Plan: true}, nil
 	}
+	if len(examples.Named) == 0 {
+		return q.columnsOf(q.statement.Text)
+	}
+	// The types can depend on the parameters' values, which DuckDB binds only when it runs a statement. So it runs DESCRIBE.
 	columns, err := q.columns(examples)
 	if d := new(duck.Error); errors.As(err, &d) && d.User() && infer {
 		for name := range examples.Named { // An example may be invalid, for example as a unit of time.
@@ -103,8 +107,16 @@ func (q *query) describeOnly() (_ *Answer, err error) {
 	if err != nil {
 		return nil, q.shown(err)
 	}
-	q.request.Params = duck.Params{}
-	return q.start("SELECT " + strings.Join(columns, ", ") + " LIMIT 0")
+	return q.columnsOf("SELECT " + strings.Join(columns, ", "))
+}
+
+// columnsOf plans a text without parameters, and returns an answer that has its columns and no rows.
+func (q *query) columnsOf(text string) (*Answer, error) {
+	rows, err := q.session.Query(q.ctx, text, duck.Params{}, worker.QueryOptions{ColumnsOnly: true, Rename: q.columnName})
+	if err != nil {
+		return nil, q.shown(err)
+	}
+	return &Answer{query: q, rows: rows, Schema: rows.Schema()}, nil
 }
 
 // quotedInType matches the quoted parts of a type. The match for a field's name includes the space before the field's type.

@@ -33,17 +33,40 @@ import (
 	duckdb "github.com/duckdb/duckdb-go-bindings"
 )
 
-// arrowSchema returns the Arrow schema of a result.
-func arrowSchema(options duckdb.ArrowOptions, res *duckdb.Result) (*arrow.Schema, error) {
-	n := int(duckdb.ColumnCount(res))
+// columnList is the columns of a result or of a prepared statement.
+type columnList struct {
+	count   duckdb.IdxT
+	name    func(duckdb.IdxT) string
+	newType func(duckdb.IdxT) duckdb.LogicalType // The caller destroys it.
+}
+
+func resultColumns(res *duckdb.Result) columnList {
+	return columnList{
+		count:   duckdb.ColumnCount(res),
+		name:    func(i duckdb.IdxT) string { return duckdb.ColumnName(res, i) },
+		newType: func(i duckdb.IdxT) duckdb.LogicalType { return duckdb.ColumnLogicalType(res, i) },
+	}
+}
+
+func preparedColumns(st duckdb.PreparedStatement) columnList {
+	return columnList{
+		count:   duckdb.PreparedStatementColumnCount(st),
+		name:    func(i duckdb.IdxT) string { return duckdb.PreparedStatementColumnName(st, i) },
+		newType: func(i duckdb.IdxT) duckdb.LogicalType { return duckdb.PreparedStatementColumnLogicalType(st, i) },
+	}
+}
+
+// arrowSchema returns the Arrow schema of columns.
+func arrowSchema(options duckdb.ArrowOptions, columns columnList) (*arrow.Schema, error) {
+	n := int(columns.count)
 	types := (*unsafe.Pointer)(C.calloc(C.size_t(max(n, 1)), 8))
 	defer C.free(unsafe.Pointer(types))
 	names := (**C.char)(C.calloc(C.size_t(max(n, 1)), 8))
 	defer C.free(unsafe.Pointer(names))
 	for i := range n {
-		typ := duckdb.ColumnLogicalType(res, duckdb.IdxT(i))
+		typ := columns.newType(duckdb.IdxT(i))
 		defer duckdb.DestroyLogicalType(&typ)
-		name := C.CString(duckdb.ColumnName(res, duckdb.IdxT(i)))
+		name := C.CString(columns.name(duckdb.IdxT(i)))
 		defer C.free(unsafe.Pointer(name))
 		C.put_pointer(types, C.uint64_t(i), typ.Ptr)
 		C.put_name(names, C.uint64_t(i), name)
@@ -55,7 +78,7 @@ func arrowSchema(options duckdb.ArrowOptions, res *duckdb.Result) (*arrow.Schema
 		return nil, err
 	}
 	for i := range duckdb.IdxT(n) {
-		unnameRowFields(C.child((*C.schema)(out), C.uint64_t(i)), duckdb.ColumnLogicalType(res, i))
+		unnameRowFields(C.child((*C.schema)(out), C.uint64_t(i)), columns.newType(i))
 	}
 	return cdata.ImportCArrowSchema((*cdata.CArrowSchema)(out)) // Releases it.
 }

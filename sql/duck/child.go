@@ -310,6 +310,13 @@ func Run(ctx context.Context, i *Instance, q Question, parent Frames) error {
 		return err
 	}
 	out := outgoing{parent, new(sync.Mutex)}
+	if q.ColumnsOnly {
+		schema, err := i.Columns(ctx, q.SQL)
+		if err != nil {
+			return err
+		}
+		return ipc.NewWriterWithPayloadWriter(out, ipc.WithSchema(schema)).Close() // Writes the schema.
+	}
 	defer watchProgress(i, out.progress)()
 	res, err := i.Query(ctx, q.SQL, params)
 	if err != nil {

@@ -208,8 +208,26 @@ func (i *Instance) Query(ctx context.Context, sql string, params Params) (_ *Res
 		return nil, parse(duckdb.ResultError(&r.res))
 	}
 	r.options = duckdb.ResultGetArrowOptions(&r.res)
-	r.schema, err = arrowSchema(r.options, &r.res)
+	r.schema, err = arrowSchema(r.options, resultColumns(&r.res))
 	return r, err
+}
+
+// Columns returns the schema that Query would return, but only plans the statement. It must have no parameters, because their
+// values can change the types.
+func (i *Instance) Columns(ctx context.Context, sql string) (*arrow.Schema, error) {
+	defer i.watch(ctx)()
+	if err := i.addMacros(sql, true); err != nil {
+		return nil, err
+	}
+	st, err := i.prepare(sql, Params{})
+	if err != nil {
+		return nil, err
+	}
+	defer duckdb.DestroyPrepare(&st)
+	var options duckdb.ArrowOptions
+	duckdb.ConnectionGetArrowOptions(i.conn, &options)
+	defer duckdb.DestroyArrowOptions(&options)
+	return arrowSchema(options, preparedColumns(st))
 }
 
 // Schema returns the columns, named and typed as DuckDB exports them.

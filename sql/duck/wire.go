@@ -228,6 +228,8 @@ type Question struct {
 	Positional []value          `json:"positional,omitempty"`
 	Named      map[string]value `json:"named,omitempty"`
 	Apart      bool             `json:"apart,omitempty"` // Batches are not joined.
+	// ColumnsOnly asks for the schema and no rows. See Instance.Columns.
+	ColumnsOnly bool `json:"columns_only,omitempty"`
 }
 
 // value is a parameter's value as text, exact for every type.

@@ -236,6 +236,8 @@ type QueryOptions struct {
 	Relay bool
 	// Rename returns the name under which a column is reported. If it is nil, columns keep DuckDB's names.
 	Rename func(name string) string
+	// ColumnsOnly returns the schema without running the statement, which must have no parameters.
+	ColumnsOnly bool
 }
 
 // bufferBytes is what Query reads ahead with QueryOptions.Buffer.
@@ -267,7 +269,7 @@ func (s *Session) Query(ctx context.Context, sql string, params duck.Params, o Q
 	if err != nil {
 		return nil, err
 	}
-	q.Apart = o.Relay
+	q.Apart, q.ColumnsOnly = o.Relay, o.ColumnsOnly
 	text, err := json.Marshal(q)
 	if err != nil {
 		return nil, err
