@@ -23,7 +23,7 @@ import (
 // This file tells which metrics and labels have the most series, as Prometheus, VictoriaMetrics and Mimir are asked.
 
 const (
-	// cardinalityWindow is how recent a sample of a series must be, where series are selected to be counted:
+	// cardinalityWindow is how recent a sample of a series must be, in a request with a selector:
 	// about what Prometheus' head holds at least.
 	cardinalityWindow   = time.Hour
 	maxCardinalityLimit = 10000
@@ -52,6 +52,9 @@ func (a *API) selection(r *http.Request, selector, limit string, usual int) (s s
 	}
 	texts := r.Form[selector]
 	if len(texts) == 0 {
+		if a.opts.SeriesIdle > 0 { // The active series, also where they have to be selected.
+			s.minT = now.Add(-a.opts.SeriesIdle).UnixMilli()
+		}
 		s.selectors = [][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchNotEqual, labels.MetricName, "")}}
 		return s, nil
 	}

@@ -165,3 +165,23 @@ func appendOne(tb testing.TB, m *seriestest.Memory, ls labels.Labels, at int64) 
 		tb.Fatal(err)
 	}
 }
+
+// Without a selector, the meaning must not depend on whether the store can count from its index.
+func TestCardinalitySelectsActiveSeries(t *testing.T) {
+	m, now := &seriestest.Memory{}, time.Now()
+	appendOne(t, m, labels.FromStrings("__name__", "active"), now.UnixMilli())
+	appendOne(t, m, labels.FromStrings("__name__", "idle"), now.Add(-45*time.Minute).UnixMilli())
+	h := testAPI(t, m, func(o *Options) { o.SeriesIdle = 30 * time.Minute }).Handler()
+	for query, want := range map[string]struct {
+		series uint64
+		window time.Duration
+	}{"": {1, 30 * time.Minute}, "?match[]=active&match[]=idle": {2, time.Hour}} {
+		var got struct{ Data apiv1.TSDBStatus }
+		if err := json.Unmarshal(get(h, "/api/v1/status/tsdb"+query).Body.Bytes(), &got); err != nil {
+			t.Fatal(err)
+		}
+		if head := got.Data.HeadStats; head.NumSeries != want.series || head.MaxTime-head.MinTime != want.window.Milliseconds() {
+			t.Errorf("%q: got %+v, want %+v", query, head, want)
+		}
+	}
+}

@@ -52,7 +52,7 @@ type Options struct {
 	Tracker          *queries.Tracker // Lists running queries. nil: they are not listed.
 	Memory           *budget.Budget   // Shared by all queries. nil: only MaxSamples bounds them.
 	Limits           *limits.Limiter  // What a tenant may ask. nil: anything.
-	SeriesIdle       time.Duration    // How long a series counts towards its team after its last sample. 0: an hour.
+	SeriesIdle       time.Duration    // How long a series is active after its last sample. 0: an hour.
 	MaxSamples       int              // That one query may hold. At least 1.
 	MaxLength        int              // Bytes of an expression, or of all selectors of a request, with what regular expressions repeat. 0: no limit.
 	MaxNodes         int              // Of an expression, or selectors of a request. 0: no limit.
