@@ -39,6 +39,10 @@ func TestConstantBoundsSatisfyTheChecksOfRanges(t *testing.T) {
 		"SELECT count(*) FROM (SELECT time, count(*) FROM @ GROUP BY time) g WHERE " + thirdDay,
 		"SELECT max(n) FROM (SELECT date_trunc('day', time) AS d, count(*) AS n FROM @ GROUP BY 1) g WHERE d = '2026-01-03'",
 		"SELECT count(DISTINCT time) FROM (SELECT * FROM @ UNION ALL SELECT * FROM @) u WHERE " + thirdDay,
+		"WITH p AS (SELECT timestamptz '2026-01-04' AS b, b - interval '1 day' AS a) SELECT count(*) FROM @, p WHERE time >= a AND time < b",
+		"WITH p(d) AS (VALUES (date '2026-01-03')) SELECT count(*) FROM @, p WHERE time::date = d",
+		"SELECT n FROM (SELECT time_bucket('1 day', time) AS d, count(*) AS n FROM @ WHERE d = '2026-01-03' GROUP BY 1) g",
+		"SELECT n FROM (SELECT time_bucket('1 day', time) AS d, count(*) AS n FROM @ GROUP BY 1 HAVING d = '2026-01-03') g",
 		"SELECT count(*) FROM generate_series(1, 1) g, @ WHERE " + thirdDay,
 		"SELECT count(*) FROM generate_series('2026-01-03'::timestamptz, '2026-01-04', interval '1 hour') AS t JOIN @ ON true WHERE " + thirdDay + " GROUP BY t LIMIT 1",
 	} {
@@ -54,5 +58,13 @@ func TestConstantBoundsSatisfyTheChecksOfRanges(t *testing.T) {
 	const preserved = "SELECT count(*) FROM c LEFT JOIN (SELECT 1) one ON " + thirdDay
 	if _, err := r.ask(sql.Request{SQL: preserved}); err == nil || !strings.Contains(err.Error(), "range_per_query") {
 		t.Errorf("%s: %v, want an error that names range_per_query", preserved, err)
+	}
+	for statement, want := range map[string]string{
+		"SELECT count(*) FROM c WHERE " + thirdDay + ` AND job IN (SELECT job FROM "c@1h")`: `table "c@1h" has no lower time bound`,
+		"SELECT count(*) FROM c WHERE time >= '2026-01-03' AND time < '2026-01-05'":         `table "c": the query covers more than 25h`,
+	} {
+		if _, err := r.ask(sql.Request{SQL: statement}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %s", statement, err, want)
+		}
 	}
 }

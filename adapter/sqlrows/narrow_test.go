@@ -56,6 +56,7 @@ func TestSubqueriesFetchLittle(t *testing.T) {
 	const onePod, oneTeam = "FROM m WHERE pod = 'batch-3'", "FROM info WHERE team = 'batch-3'"
 	for _, c := range [][]string{
 		{"FROM m WHERE time = (SELECT max(time) FROM m)", lastDay},
+		{"FROM m WHERE time IN (SELECT max(time) FROM m)", lastDay},
 		{"FROM m WHERE time > (SELECT max(time) FROM m) - INTERVAL 1 HOUR", lastDay},
 		{"FROM m WHERE time < (SELECT min(time) + INTERVAL 1 HOUR FROM info)", firstDay},
 		{"FROM (WITH newest AS (SELECT max(time) AS t FROM m) FROM m JOIN newest ON time = t)", lastDay},

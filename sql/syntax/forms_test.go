@@ -41,6 +41,89 @@ func TestBoundsFromSubqueries(t *testing.T) {
 	}
 }
 
+func TestBoundsFromAliasesAndValues(t *testing.T) {
+	const march = "DATE '2026-03-01'"
+	for period, want := range map[string]string{
+		"AS (SELECT " + march + " AS b, b - INTERVAL 1 DAY AS since)":                   "t Feb28..",
+		"AS (SELECT 1 AS n, " + march + " + n AS b, b + n AS since)":                    "t Mar3..",
+		"AS (SELECT b + 1 AS c, c AS since FROM (SELECT " + march + " AS b))":           "t Mar2..",
+		"AS (SELECT DATE '2026-03-09' AS b, b AS since FROM (SELECT " + march + " b))":  "t Mar1..",
+		"AS (SELECT b AS since, " + march + " AS b)":                                    "t",
+		"AS (SELECT since + 1 AS since)":                                                "t",
+		"AS (SELECT " + march + " AS b, DATE '2026-02-01' AS b, b AS since)":            "t",
+		"AS (SELECT " + march + " AS b, b AS since FROM unnest([{'b': current_date}]))": "t",
+		"AS (SELECT (random() * 9)::INT AS n, " + march + " + n AS since)":              "t",
+		"(since) AS (VALUES (" + march + "))":                                           "t Mar1..",
+		"(n, since) AS (VALUES (1, '2026-03-01'))":                                      "t Mar1..",
+		"(since) AS (VALUES (" + march + "), (DATE '2026-02-01'))":                      "t",
+		"(since) AS (VALUES (" + march + " + (random() * 9)::INT))":                     "t",
+		"(n, since) AS (SELECT * FROM (VALUES (1, " + march + ")) v(since, n))":         "t Mar1..",
+		"(since) AS (SELECT * FROM (VALUES (" + march + "), (current_date)) v(x))":      "t",
+		"(since) AS (SELECT x - 1 FROM VALUES (" + march + ") v(x))":                    "t Feb28..",
+	} {
+		checkFilters(t, "WITH p "+period+" FROM t, p WHERE time >= p.since::date", want)
+		checkFilters(t, "WITH p "+period+" FROM t WHERE time >= (SELECT since::date FROM p)", want)
+	}
+	for text, want := range map[string]string{
+		"FROM t LEFT JOIN (VALUES (" + march + ")) p(s) ON false WHERE time >= coalesce(s, '2020-01-01')":              "t",
+		"WITH p(s) AS (VALUES (" + march + ") LIMIT 0) FROM t WHERE time >= coalesce((SELECT s FROM p), '2020-01-01')": "t",
+		"FROM t WHERE time::date IN (SELECT " + march + ")":                                                            "t Mar1..Mar2",
+		"FROM t WHERE time NOT IN (SELECT " + march + ")":                                                              "t",
+		"FROM t WHERE time IN (SELECT " + march + " UNION ALL SELECT current_date)":                                    "t",
+		"FROM t WHERE time IN (SELECT unnest([" + march + ", current_date]))":                                          "t",
+		"FROM t WHERE time IN (SELECT time)":                                                                           "t",
+	} {
+		checkFilters(t, text, want)
+	}
+}
+
+func TestBoundsOnAliasesAndInHaving(t *testing.T) {
+	const week, since = "SELECT time_bucket('1 week', time)", " >= '2026-03-01'"
+	for text, want := range map[string]string{
+		week + " AS w, avg(value) FROM t WHERE w" + since + " GROUP BY 1": "t Mar2..",
+		"SELECT *, time::date AS d FROM t WHERE d = '2026-03-01 13:00'":   "t Mar1..Mar2",
+		week + " AS time FROM t WHERE time" + since:                       "t Mar1..",
+		week + " AS job FROM t WHERE job" + since:                         "t",
+		week + " AS t FROM t WHERE t" + since:                             "t",
+		week + " AS w, now() AS w FROM t WHERE w" + since:                 "t",
+		week + " AS w, * RENAME (job AS w) FROM t WHERE w" + since:        "t",
+		week + " AS w FROM t, unnest([{'w': now()}]) WHERE w" + since:     "t",
+		week + " AS w FROM t JOIN (SELECT 1 AS n) ON w" + since:           "t",
+
+		week + " AS w, avg(value) AS value FROM t GROUP BY 1 HAVING w" + since:                 "t Mar2..",
+		week + " AS w FROM t GROUP BY ALL HAVING count(*) > 1 AND w" + since + " LIMIT 1":      "t Mar2..",
+		"SELECT count(*) FROM t GROUP BY time, job HAVING job = 'a' AND time" + since:          "t Mar1.. job=a",
+		"SELECT time FROM t GROUP BY 1 HAVING time" + since:                                    "t Mar1..",
+		"SELECT time FROM t GROUP BY 1 HAVING count(*) > 1 OR time" + since:                    "t",
+		"SELECT time FROM t GROUP BY ROLLUP (time) HAVING time" + since:                        "t",
+		"SELECT job FROM t GROUP BY job HAVING max(time)" + since:                              "t",
+		"SELECT max(time) AS time FROM t GROUP BY job HAVING time" + since:                     "t",
+		"SELECT max(k) AS job FROM t GROUP BY t.job HAVING job = 'a'":                          "t",
+		week + " AS w, max(time) AS time FROM t GROUP BY ALL HAVING w" + since:                 "t",
+		"SELECT (SELECT count(*) FROM t GROUP BY job HAVING time" + since + " LIMIT 1) FROM u": "u, t",
+		"SELECT u.job FROM t LEFT JOIN u USING (time) GROUP BY 1 HAVING u.job IS NULL":         "t, u",
+	} {
+		checkFilters(t, text, want)
+	}
+}
+
+// aliases.go and inliner.replaced rely on this.
+func TestMeaningOfAliases(t *testing.T) {
+	for _, text := range []string{
+		"SELECT (SELECT a FROM (SELECT 1 AS b, b AS a)) = 1 FROM (SELECT 2 AS b)",
+		"SELECT a = 2 FROM (SELECT 1 AS b, b AS a FROM (SELECT 2 AS b))",
+		"SELECT (SELECT x AS b FROM (SELECT 1 AS x) WHERE b = 1) = 1 FROM (SELECT 2 AS b)",
+		"SELECT (SELECT x AS b FROM (SELECT 1 AS x) GROUP BY x HAVING b = 1) = 1 FROM (SELECT 2 AS b)",
+		"SELECT (SELECT x AS b FROM (SELECT 1 AS x) GROUP BY ALL HAVING b = 1) = 1 FROM (SELECT 2 AS b)",
+		"SELECT (SELECT x AS b FROM (SELECT 1 AS x, 2 AS b) WHERE b = 2) = 1",
+		"SELECT a = 'DATE' FROM (SELECT '2026-03-01' AS b, typeof(coalesce(b, current_date)) AS a)",
+	} {
+		if rows := newJudge().must(t, "SELECT ("+text+")::VARCHAR"); rows[0][0] != "true" {
+			t.Errorf("%s is %s", text, rows[0][0])
+		}
+	}
+}
+
 // Each WITH query doubles the expression.
 func TestInliningIsNotExponential(t *testing.T) {
 	text := "WITH c0 AS (SELECT DATE '2026-03-01' AS x)"

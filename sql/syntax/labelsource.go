@@ -154,9 +154,14 @@ func (a *analysis) selectionsOverTables() (list []*selection) {
 	return list
 }
 
-// listedBy returns the column c of a condition x IN (SELECT c FROM …), or nil. NOT IN is an operator above such a node.
+// isInSubquery reports whether n is x IN (SELECT …). NOT IN is an operator above such a node.
+func isInSubquery(n Node) bool {
+	return n.Str("class") == "SUBQUERY" && n.Str("subquery_type") == "ANY" && n.Str("comparison_type") == "COMPARE_EQUAL"
+}
+
+// listedBy returns the column c of a condition x IN (SELECT c FROM …), or nil.
 func (a *analysis) listedBy(n Node) *column {
-	if n.Str("class") != "SUBQUERY" || n.Str("subquery_type") != "ANY" || n.Str("comparison_type") != "COMPARE_EQUAL" {
+	if !isInSubquery(n) {
 		return nil
 	}
 	s := a.selections[n.Node("subquery").Node("node").identity()]

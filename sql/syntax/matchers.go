@@ -35,7 +35,7 @@ func (a *analysis) labelValues(s *selection, n Node) needs {
 	if len(operands) < 2 {
 		return nil
 	}
-	col := a.resolve(s.from, operands[0])
+	col := a.columnIn(s, operands[0])
 	if !col.isLabel() {
 		return nil
 	}
@@ -71,7 +71,7 @@ func (a *analysis) otherConditions(s *selection, n Node) needs {
 	var col *column
 	d := &deleter{checker: a.checker, out: &Deletion{}}
 	d.columnOf = func(n Node) string {
-		found := a.resolve(s.from, n)
+		found := a.columnIn(s, n)
 		if !found.isLabel() || col != nil && found != col {
 			return ""
 		}

@@ -11,7 +11,7 @@ import (
 // Constraints move from the outside in:
 //
 //  1. A SELECT needs the rows that satisfy its WHERE clause. If each of its result rows depends on only one row or one group
-//     of FROM, it also inherits what its readers need. So does each branch of UNION ALL.
+//     of FROM, it also inherits what its readers need. So does each branch of UNION ALL. HAVING constrains the keys of groups.
 //  2. A condition in ON constrains the sides of the join whose rows matter only when they have a match.
 //  3. An equality in a join or in WHERE copies a constraint to the other side, if the same holds for that side.
 //  4. Each use passes the constraints on its columns to the table or subquery that it reads, unless it is frozen. With several
@@ -165,6 +165,7 @@ func (a *analysis) neededIn(s *selection) map[*use]needs {
 		return nil
 	}
 	required := a.where(s)
+	required.requireAll(a.having(s))
 	a.inherit(s, required)
 	if hasJoin := s.from.use == nil; hasJoin {
 		// This comes first, because a NULL that WHERE accepts is not rejected by the condition of an outer join.
@@ -227,12 +228,28 @@ func (s *selection) independentRows() bool {
 // with the number of groups that the Filter selects, so the SELECT itself must apply all conditions of the Filter.
 func (a *analysis) passesGroups(s *selection) bool {
 	mayStopEarly := len(a.uses) == 1 && s.from.use == a.uses[0] && a.lastItems(s.node, a.uses[0], &Last{}) == ""
+	return a.groupsOnce(s) && s.independentRows() && !mayStopEarly
+}
+
+// groupsOnce reports whether each row of FROM belongs to only one group.
+func (a *analysis) groupsOnce(s *selection) bool {
 	sets, _ := s.node["group_sets"].([]any)
-	return len(sets) <= 1 && !a.rollsUp && s.independentRows() && !mayStopEarly
+	return len(sets) <= 1 && !a.rollsUp
 }
 
 // where returns what the WHERE clause of a SELECT requires.
-func (a *analysis) where(s *selection) needs { return a.clause(s, s.node.Node("where_clause")) }
+func (a *analysis) where(s *selection) needs {
+	return a.clause(s.within(inWhere), s.node.Node("where_clause"))
+}
+
+// having returns what the HAVING clause of a SELECT requires of its keys. A group that satisfies it keeps all of its rows. The
+// others are discarded, whatever is left of them, before a window function or LIMIT sees them.
+func (a *analysis) having(s *selection) needs {
+	if s.node["having"] == nil || !grouped(s.node) || !a.groupsOnce(s) {
+		return nil
+	}
+	return a.clause(s.within(inHaving), s.node.Node("having"))
+}
 
 // joinConditions adds what the ON clauses in from require. A side whose rows are returned without a match is not constrained.
 // Nor is either side of ASOF, where a condition takes part in choosing the nearest row.
@@ -254,7 +271,7 @@ func (a *analysis) joinConditions(s *selection, from *fromItem, required needs) 
 	}
 }
 
-// clause returns what the condition of a WHERE or ON clause requires.
+// clause returns what the condition of a WHERE, HAVING or ON clause requires.
 func (a *analysis) clause(s *selection, condition Node) needs {
 	required := needs{}
 	for _, n := range conjuncts(condition) {

@@ -246,6 +246,9 @@ func (a *analysis) output(u *use, name string) *column {
 	if s.node.Node("from_table").Str("type") == "EXPRESSION_LIST" {
 		return a.valuesColumn(s, aliases, name)
 	}
+	if len(aliases) > 0 && len(items) == 1 && isBareStar(items[0]) {
+		return s.returned(a.renamedValue(s.from, aliases, name))
+	}
 	for i, item := range items {
 		if item.Str("class") == "STAR" && i >= len(aliases) {
 			if c := a.fromStar(s.from, item, name); c != nil {
@@ -293,7 +296,7 @@ func (a *analysis) itemColumn(s *selection, position int, item Node) *column {
 		return c
 	}
 	c := untraced
-	if value := a.constant(s, item); value != nil {
+	if value := a.constantAfter(s, item, position); value != nil {
 		c = &column{value: value, number: len(a.columns)}
 	} else if t := a.timeOperand(s, item); t != nil {
 		c = &column{source: t.column, rounded: t, number: len(a.columns)}
@@ -311,23 +314,54 @@ func mayBeNamed(item Node, name string) bool {
 }
 
 // valuesColumn looks up a name in (VALUES …) t(aliases), which DuckDB parses as SELECT * from a list. A column of strings
-// counts as a label, so that a join can pass its constraint on to a table.
+// counts as a label, so that a join can pass its constraint on to a table. A column of the only row is a constant.
 func (a *analysis) valuesColumn(s *selection, aliases []string, name string) *column {
 	rows, _ := s.node.Node("from_table")["values"].([]any)
 	if !a.spend(len(rows) * len(aliases)) {
 		return untraced
 	}
 	position := slices.IndexFunc(aliases, is(name))
+	var value Node
+	allStrings := true
 	for _, row := range rows {
 		cells := Node{"row": row}.Nodes("row")
-		if len(cells) != len(aliases) || position >= 0 && !isString(cells[position], a.params) {
+		if len(cells) != len(aliases) {
 			return untraced
 		}
+		allStrings = allStrings && position >= 0 && isString(cells[position], a.params)
+		if position >= 0 && s.isOneRowOfValues() {
+			value = a.constant(s, cells[position])
+		}
 	}
-	if position < 0 {
+	switch {
+	case position < 0:
 		return nil
+	case allStrings:
+		return &column{use: s.from.use, name: "values", kind: "VARCHAR", value: value}
+	case value != nil:
+		return &column{value: value}
 	}
-	return &column{use: s.from.use, name: "values", kind: "VARCHAR"}
+	return untraced
+}
+
+// renamedValue looks up a name in p(aliases) AS (SELECT * FROM (VALUES …) t(names)) with one row. The PostgreSQL port writes
+// VALUES in this way.
+func (a *analysis) renamedValue(from *fromItem, aliases []string, name string) *column {
+	if from == nil || from.use == nil || from.use.query == nil || from.use.query.selection == nil {
+		return untraced
+	}
+	values, names := from.use.query.selection, from.use.columnNames()
+	if !values.isOneRowOfValues() || len(names) != len(aliases) {
+		return untraced
+	}
+	c := a.valuesColumn(values, aliases, name)
+	switch {
+	case !c.traced():
+		return c
+	case c.value == nil || from.use.frozen:
+		return untraced
+	}
+	return &column{value: c.value}
 }
 
 // isOneColumn reports whether an item of a select list cannot expand into several, as COLUMNS and the unnest of a struct do.

@@ -27,6 +27,8 @@ func (a *analysis) timeCondition(s *selection, n Node) needs {
 			alternatives = append(alternatives, a.between(t, e, e, false))
 		}
 		return anyOf(alternatives)
+	case isInSubquery(n):
+		return a.inOneRow(a.timeOperand(s, n.Node("child")), n)
 	case flipped[op] == "":
 		return nil
 	}
@@ -41,6 +43,16 @@ func (a *analysis) timeCondition(s *selection, n Node) needs {
 		return a.between(t, nil, e, op == "COMPARE_LESSTHAN")
 	}
 	return a.between(t, e, e, false)
+}
+
+// inOneRow returns the times at which t is IN a subquery that returns one constant. t can be nil.
+func (a *analysis) inOneRow(t *timeOperand, subquery Node) needs {
+	s, item := a.onlyValue(subquery)
+	if t == nil || s == nil || isLiteral(item) {
+		return nil
+	}
+	t.in = s
+	return a.between(t, item, item, false)
 }
 
 // between returns the times at which t is between two expressions. Each of the three can be nil.
@@ -67,8 +79,8 @@ func (a *analysis) between(t *timeOperand, lower, upper Node, exclusive bool) ne
 // timeOperand is the column time or a bucket of it, inside any number of casts, date_trunc and AT TIME ZONE. A part of it can be
 // computed by a subquery.
 type timeOperand struct {
-	in     *selection // Where it is written.
-	column *column    // Of that SELECT.
+	in     *selection // Where its bounds are written.
+	column *column    // Of the SELECT that it is written in.
 	bucket *bucket    // Only of time itself, because a bucket of a date is rounded again, to a date.
 	units  []string   // Of the truncations, the outermost first.
 	types  []string   // The types that it may have, other than TIMESTAMPTZ.
@@ -101,11 +113,14 @@ func (a *analysis) timeOperand(s *selection, n Node) *timeOperand {
 	if usesZone && a.clock.Zone != "" {
 		t.slack += zoneSlack
 	}
-	t.column = a.resolve(s.from, n)
+	t.column = a.columnIn(s, n)
 	if t.column.isTime() {
 		return t
 	}
 	inner := t.column.rounded
+	if aliased := a.aliasedTime(s, n); aliased != nil {
+		inner, t.column = aliased, aliased.column
+	}
 	if inner == nil || t.bucket != nil || !a.spend(len(inner.units)) {
 		return nil
 	}

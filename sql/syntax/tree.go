@@ -618,4 +618,6 @@ type selection struct {
 	from     *fromItem
 	defines  *derived // nil unless it is all of a subquery in FROM, of a WITH query, or of a branch of their UNION ALL.
 	windowed bool     // It has a window function.
+
+	clause clauseKind // Set only by within.
 }
