@@ -5,7 +5,6 @@ import (
 	"io"
 	"math"
 	"slices"
-	"time"
 
 	"herringbone/sql/syntax"
 	"herringbone/sql/tables"
@@ -26,7 +25,7 @@ func (q *query) makeTable(ref syntax.Table) error {
 	if t.Name == tables.Exemplars && q.statement.Describe {
 		ref.Filter.MinT, ref.Filter.MaxT = math.MaxInt64, math.MinInt64 // Only the columns are needed.
 	} else if t.Name == tables.Exemplars {
-		if err := q.admitted.CheckRange(covers(ref.Filter, time.Now())); err != nil {
+		if err := q.checkRange(ref); err != nil {
 			return err
 		}
 	}

@@ -34,7 +34,7 @@ func (q *query) relate() error {
 	if !q.statement.Describe {
 		for i, ref := range q.samplesRefs() {
 			q.engine.opts.Names.Asked(q.tenant, q.relations[i].Matchers())
-			if err := q.admitted.CheckRange(covers(ref.Filter, time.Now())); err != nil {
+			if err := q.checkRange(ref); err != nil {
 				return err
 			}
 		}
@@ -43,6 +43,18 @@ func (q *query) relate() error {
 		return q.stubs()
 	}
 	return nil
+}
+
+// checkRange applies limits.range_per_query to one table, and names it in the error.
+func (q *query) checkRange(ref syntax.Table) error {
+	err := q.admitted.CheckRange(covers(ref.Filter, time.Now()))
+	switch {
+	case err == nil:
+		return nil
+	case ref.Filter.MinT == math.MinInt64:
+		return fmt.Errorf("table %q has no lower time bound (compare its time with a constant), so %w", ref.Name, err)
+	}
+	return fmt.Errorf("table %q: %w", ref.Name, err)
 }
 
 // looks is how often look tries again.
