@@ -68,3 +68,21 @@ func TestConstantBoundsSatisfyTheChecksOfRanges(t *testing.T) {
 		}
 	}
 }
+
+// A condition on an alias can reject the newest samples of a series, unlike one on a label.
+func TestNewestRowsThatSatisfyAConditionOnAnAlias(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, nil)
+	var points []point
+	for i := range int64(48) {
+		points = append(points, point{jobSeries("shop", "a"), start + i*hour, float64(i)})
+	}
+	r.write(points...)
+	check := func() {
+		r.expect(sql.Request{SQL: "SELECT value AS v FROM c WHERE v < 10 ORDER BY time DESC LIMIT 1"}, "9")
+		r.expect(sql.Request{SQL: "SELECT value, hour(time) AS h FROM c WHERE h = 3 ORDER BY time LIMIT 1"}, "3|3")
+	}
+	check()
+	r.flush()
+	check()
+}

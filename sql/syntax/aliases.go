@@ -46,6 +46,18 @@ func (a *analysis) showsAliases(items []Node) bool {
 	return a.spend(len(items)) && !slices.ContainsFunc(items, func(item Node) bool { return !isBareStar(item) && !a.isOneColumn(item) })
 }
 
+// selectAliases returns the aliases in the select list of a SELECT, in lower case. known is false if a star may make more.
+func selectAliases(n Node) (aliases map[string]bool, known bool) {
+	aliases, known = map[string]bool{}, true
+	for _, item := range n.Nodes("select_list") {
+		aliases[Fold(item.Str("alias"))] = true
+		known = known && every(item, func(n Node) bool {
+			return n.Str("class") != "STAR" || n["rename_list"] == nil && !n.Flag("columns") && item.Str("alias") == ""
+		})
+	}
+	return aliases, known
+}
+
 func isBareStar(item Node) bool {
 	for field := range item {
 		if !slices.Contains([]string{"class", "type", "query_location"}, field) {

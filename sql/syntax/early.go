@@ -90,8 +90,11 @@ func (c *checker) nearest(where Node, u *use, desc bool) bool {
 	if where == nil {
 		return true
 	}
+	// Which labels the table has is not known yet. Any other name is an alias or the whole row, which vary within a series.
+	aliases, known := selectAliases(u.from.node)
+	isLabel := func(column string) bool { return known && label(column) && !aliases[column] && column != u.alias }
 	for _, n := range conjuncts(where) {
-		if !moves(n) && c.rowWise(n, u, label) {
+		if !moves(n) && c.rowWise(n, u, isLabel) {
 			continue
 		}
 		op, e := n.Str("type"), n.Node("right")

@@ -255,4 +255,16 @@ func TestNearest(t *testing.T) {
 			t.Errorf("ascending, %s: %+v, want %v", where, st.Top, want)
 		}
 	}
+	for text, want := range map[string]bool{
+		"SELECT value AS v FROM m WHERE host = 'a'":       true,
+		"SELECT value AS v FROM m WHERE V < 3":            false,
+		"SELECT * RENAME (value AS v) FROM m WHERE v < 3": false,
+		"SELECT COLUMNS('value') AS v FROM m WHERE v < 3": false,
+		"SELECT value FROM m WHERE m['value'] < 3":        false,
+	} {
+		st := mustParse(t, text+" ORDER BY m.time DESC LIMIT 3", nil)
+		if got := st.Top != nil && st.Top.Nearest; got != want {
+			t.Errorf("%s: %+v, want %v", text, st.Top, want)
+		}
+	}
 }
