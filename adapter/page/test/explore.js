@@ -26,6 +26,10 @@ visit('a range in the past does not suggest that a metric has stopped', `explore
   assert.equal(await page.getByText(/Last sample: /).count(), 0);
 });
 
+visit('a counter without samples in the range gets no advice on rates', `explore?metric=http_requests_total&end=${Math.floor(Date.now() / 1000) - 30 * 86_400}`, async (page) => {
+  await page.getByText('No data in this time range.', { exact: true }).waitFor();
+});
+
 visit('CPU time is split by mode, as all cores are alike, or as one likes', 'explore?metric=node_cpu_seconds_total', async (page) => {
   await page.getByText('sum by (mode) (rate(node_cpu_seconds_total[5m]))').waitFor();
   for (const mode of ['idle', 'system', 'user']) await page.getByRole('button', { name: new RegExp(`^${mode} [\\d.]+%`) }).waitFor();

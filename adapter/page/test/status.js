@@ -110,7 +110,7 @@ visit('cardinality shows large and unread metrics', 'status?show=cardinality', a
 
 visit('the change in cardinality follows the selector and the date', 'status?show=cardinality', async (page) => {
   const noon = new Date(Date.now() - 2 * 86_400_000).toISOString().slice(0, 11) + '12:00:00Z';
-  const row = (team, id, hours) => `${Date.parse(noon) + hours * 3_600_000 - 60_000},${team},s${id},1`;
+  const row = (team, id, hours) => `${Date.parse(noon) + hours * 3_600_000 - 600_000},${team},s${id},1`; // Beyond the usual lookback.
   // In the last hour of that day, shop grows from 1 to 3 series, and billing from 0 to 5.
   const rows = [row('shop', 0, 11), ...[0, 1, 2].map((id) => row('shop', id, 12)), ...[0, 1, 2, 3, 4].map((id) => row('billing', id, 12))];
   assert.equal((await fetch(`${base}api/v1/import/csv`, { method: 'POST', body: `time,team,id,grown\n${rows.join('\n')}\n` })).status, 204);

@@ -87,6 +87,7 @@ export function MetricView({ metric: listed, params }: { metric: Metric; params:
           <SuggestedPlot
             suggestion={plotted}
             series={split === eachSeries && drawnAs !== 'histogram' ? found.count : undefined}
+            isEmpty={found.isEmpty}
             time={time}
             selected={selected}
             onSelect={(only) => show(time, filters, { only })}

@@ -14,6 +14,8 @@ interface Props {
   suggestion: Suggestion;
   /** How many lines there should be, if that is known. */
   series?: number;
+  /** Whether the metric has no samples in the range, so that no other query would draw any. */
+  isEmpty: boolean;
   time: TimeWindow;
   /** The names of the lines that are shown alone. */
   selected: string[];
@@ -34,7 +36,7 @@ const plotOf = queryReader('suggested plot', async ({ queries, heatmap, ...time 
   return { window, exemplars, histograms, notes: [...new Set(results.flatMap((r) => r.notes))], grid: grids.length === 1 && !queries[0]!.name ? grids[0]! : named(grids, queries) };
 });
 
-export function SuggestedPlot({ suggestion: { queries, heatmap, unit }, series = 0, time, selected, onSelect, onZoom, onGaugeHistogram }: Props) {
+export function SuggestedPlot({ suggestion: { queries, heatmap, unit }, series = 0, isEmpty, time, selected, onSelect, onZoom, onGaugeHistogram }: Props) {
   const asked = useRead(plotOf({ queries, heatmap, range: time.range, end: time.end }), { refresh: refreshMillis(time) });
   const isRate = queries[0]!.expr.includes('rate(');
   const isGaugeHistogram = asked.data?.notes.some((note) => note.includes(notCounterWarning));
@@ -44,7 +46,7 @@ export function SuggestedPlot({ suggestion: { queries, heatmap, unit }, series =
       <Answered asked={asked}>
         {({ window, exemplars, histograms, notes, grid }) => {
           const drawn = grid.lines.length + histograms.length;
-          const why = isRate ? ' A rate needs at least two samples, so try Raw values.' : '';
+          const why = isRate && !isEmpty ? ' A rate needs at least two samples, so try Raw values.' : '';
           return (
             <>
               <Notes texts={drawn > 0 && drawn < series ? [...notes, `Not drawn: ${count(series - drawn, 'series', 'series')} without data in this time range.${why}`] : notes} />

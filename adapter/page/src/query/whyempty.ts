@@ -158,8 +158,8 @@ async function explainSelector(matchers: Matcher[], start: number, end: number, 
   }
   for (const m of matchers.filter((other) => other !== metric)) {
     if (await hasSeries([metric, m])) continue;
-    const values = await labelValues(m.name, [selectorOf([metric])]).load(via.signal);
-    const known = values.length === 0 ? `It has no label ${m.name}.` : `The values of ${m.name} ${values.length > maxValues ? 'include' : 'are'} ${values.slice(0, maxValues).map(quote).join(', ')}.`;
+    const values = await labelValues(m.name, [selectorOf([metric])], { start: String(start), end: String(end) }).load(via.signal);
+    const known = values.length === 0 ? `None has the label ${m.name}.` : `The values of ${m.name} ${values.length > maxValues ? 'include' : 'are'} ${values.slice(0, maxValues).map(quote).join(', ')}.`;
     return [`No series of ${metric.value} has ${written(m)} in this time range. ${known}`];
   }
   return [`Each matcher of ${selectorOf(matchers)} selects some series, but no series has all of them.`];

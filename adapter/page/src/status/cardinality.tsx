@@ -23,7 +23,7 @@ interface Counted {
 }
 
 interface Statistics {
-  headStats: { numSeries: number };
+  headStats: { numSeries: number; minTime: number; maxTime: number };
   seriesCountByMetricName: Counted[];
   labelValueCountByLabelName: Counted[];
   seriesCountByLabelValuePair: Counted[];
@@ -114,7 +114,7 @@ function Counts({ of, all, choose }: { of: Selection; all: Statistics; choose: (
   return (
     <>
       {title ? <section className="panel"><h2>{title}</h2></section> : <Growth total={total} />}
-      <Metrics key={`${of.date} ${of.match}`} of={of} rows={all.seriesCountByMetricName} total={total} />
+      <Metrics key={`${of.date} ${of.match}`} of={of} rows={all.seriesCountByMetricName} total={total} lookback={lookbackOf(all)} />
       <div className="columns-wide">
         <Table title="Labels with the most values" rows={all.labelValueCountByLabelName} name={(n) => n} onRow={(r) => choose({ ...of, label: r.name })} />
         {of.label && <Table title={`Values of ${of.label} with the most series`} rows={all.seriesCountByFocusLabelValue ?? []} total={total} name={(n) => n} />}
@@ -146,7 +146,10 @@ function Growth({ total }: { total: number }) {
 /** How many series with samples a metric has more than so long ago. */
 const spans = [['Change (1h)', '1h'], ['Change (1d)', '1d']] as const;
 
-type Counting = Pick<Selection, 'match' | 'date'>;
+/** lookbackOf returns for how many seconds a sample makes its series count: as in the statistics, but at most for the shorter span. */
+const lookbackOf = ({ headStats: { minTime, maxTime } }: Statistics) => Math.min(Math.round((maxTime - minTime) / 1000), 3600);
+
+type Counting = Pick<Selection, 'match' | 'date'> & { lookback: number };
 type ByMetric = Map<string, number>;
 
 /** endOf returns when the selected day ends, or the current time if that is earlier, in Unix seconds. */
@@ -154,7 +157,7 @@ const endOf = ({ date }: Counting) => Math.min(Date.now(), date ? Date.parse(dat
 
 /** seriesByMetric counts the selected series that have a sample. */
 async function seriesByMetric(of: Counting, offset: string, via: Via): Promise<ByMetric> {
-  const params = { query: `count by (__name__) ({__name__!="", __ignore_usage__=""}${offset})`, time: String(endOf(of)), 'extra_filters[]': of.match || undefined };
+  const params = { query: `count by (__name__) ({__name__!="", __ignore_usage__=""}${offset})`, time: String(endOf(of)), lookback_delta: String(of.lookback), 'extra_filters[]': of.match || undefined };
   const found = await data<Instant>('api/v1/query', params, { ...via, method: 'POST' });
   return new Map(found.resultType === 'vector' ? found.result.map((s) => [s.metric.__name__ ?? '', Number(s.value?.[1])]) : []);
 }
@@ -162,8 +165,8 @@ async function seriesByMetric(of: Counting, offset: string, via: Via): Promise<B
 const seriesOverTime = reader('series over time', (of: Counting, via) => Promise.all(['', ...spans.map(([, ago]) => ` offset ${ago}`)].map((offset) => seriesByMetric(of, offset, via))));
 
 /** Metrics lists the largest ones, and how they grow. */
-function Metrics({ of, rows, total }: { of: Selection; rows: Counted[]; total: number }) {
-  const asked = useRead(seriesOverTime({ match: of.match, date: of.date }));
+function Metrics({ of, rows, total, lookback }: { of: Selection; rows: Counted[]; total: number; lookback: number }) {
+  const asked = useRead(seriesOverTime({ match: of.match, date: of.date, lookback }));
   const [now, ...before] = asked.data ?? [];
   const growth = spans.map(([name], i): Column<Counted> => {
     const then = before[i];
