@@ -86,3 +86,13 @@ func TestNewestRowsThatSatisfyAConditionOnAnAlias(t *testing.T) {
 	r.flush()
 	check()
 }
+
+// DuckDB groups by the last definition of an alias. The pod that ended first is found only by reading on.
+func TestLastValuesByAnAliasThatIsDefinedTwice(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, nil)
+	r.writeEvery(podOf("m", "ended", "job", "shop"), 0, 2*hour, hour)
+	r.writeEvery(podOf("m", "live", "job", "shop"), 0, 96*hour, hour)
+	r.flush()
+	r.expect(sql.Request{SQL: "SELECT job AS p, pod AS p, last(value, time) FROM m GROUP BY job, p ORDER BY 2"}, "shop|ended|1 shop|live|95")
+}

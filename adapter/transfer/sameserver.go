@@ -103,7 +103,8 @@ func (i *Import) rejectUnlabelledReplicas(ctx context.Context, g *blockGroup, p 
 	for found == nil && merged.Next() {
 		if s := merged.At(); errors.Is(found, errInterleaved) {
 			return fmt.Errorf("%s have interleaved samples of %v, which would corrupt rates. If they are from two HA replicas, "+
-				"import each from its own directory. If they are from one server, pass --keep-overlap", p.name, s.Labels())
+				"import each from its own directory. If they are from one server, pass --keep-overlap. "+
+				"That also merges them with stored samples, so add an --end from before any replica began to write to this store", p.name, s.Labels())
 		}
 	}
 	return errors.Join(found, merged.Err())

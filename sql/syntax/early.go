@@ -286,8 +286,11 @@ func (c *checker) lastGroups(n Node, u *use, l *Last) string {
 			}
 			g = items[place-1]
 		} else if names := g.Strs("column_names"); len(names) == 1 {
-			i := slices.IndexFunc(items, func(item Node) bool { return Fold(item.Str("alias")) == Fold(names[0]) })
-			if i >= 0 {
+			hasAlias := func(item Node) bool { return Fold(item.Str("alias")) == Fold(names[0]) }
+			if i := slices.IndexFunc(items, hasAlias); i >= 0 {
+				if slices.ContainsFunc(items[i+1:], hasAlias) {
+					return "its GROUP BY names an alias that is defined twice"
+				}
 				g = items[i]
 				if Fold(c.column(g, u)) != Fold(names[0]) {
 					l.Aliases = append(l.Aliases, names[0])
