@@ -105,7 +105,7 @@ visit('an empty rate blames a window that is shorter than the sample interval', 
     ['rate(slow_total[1m])', 'graph', /The window of 1m is too short: .* about every 5m. Try \[20m\]/],
     ['rate(slow_total[1m])', 'table', 'The window of 1m is too short'],
     ['ended_total', 'table', 'has no samples at the end of the time range'],
-    ['rate(ended_total[1m]) < 0', 'graph', 'has no samples at the end of the time range'],
+    ['rate(ended_total[1m]) < 0', 'graph', /At the last sample of .*ended_total.*< 0 has input, but returns nothing/],
   ]) {
     await promql(page, expr, `&g0.tab=${tab}`);
     await page.locator('.why-empty').getByText(reason).waitFor();
