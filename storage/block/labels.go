@@ -133,7 +133,7 @@ func (l *lookup) matchBlocks(blocks []int) error {
 func (l *lookup) addMatching(result *StringSet, n int, value func(i int) (string, spans)) (int, error) {
 	found := slices.Grow(l.found[:0], n)
 	var open []openValue
-	certain, known := l.certain(), 0
+	certain, added, known := l.certain(), result.cursor(), 0
 	for i := range n {
 		text, list := value(i)
 		first, hasCandidates := list.firstCommon(l.candidates)
@@ -141,7 +141,7 @@ func (l *lookup) addMatching(result *StringSet, n int, value func(i int) (string
 		case !hasCandidates:
 		case list.intersects(certain):
 			found = append(found, text)
-		case result.has(text):
+		case added.advanceTo(text):
 			known++
 		default:
 			open = append(open, openValue{text: text, all: list, first: first})

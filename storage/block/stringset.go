@@ -117,17 +117,29 @@ func (s *StringSet) has(text string) bool {
 
 // hasAll reports whether the set has each of n strings, which are in ascending order.
 func (s *StringSet) hasAll(n int, text func(i int) string) bool {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	runs := slices.Clone(s.runs)
+	known := s.cursor()
 	for i := range n {
-		known := false
-		for k := 0; k < len(runs) && !known; k++ {
-			runs[k], known = skipThrough(runs[k], text(i))
-		}
-		if !known {
+		if !known.advanceTo(text(i)) {
 			return false
 		}
 	}
 	return true
+}
+
+// stringCursor is what remains of a set's runs. It needs no lock, because a run never changes.
+type stringCursor [][]string
+
+// cursor returns a cursor before the strings that the set has now.
+func (s *StringSet) cursor() stringCursor {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return slices.Clone(s.runs)
+}
+
+// advanceTo reports whether the set has text, if that comes after the texts of earlier calls. Otherwise it may miss it.
+func (c stringCursor) advanceTo(text string) (found bool) {
+	for k := 0; k < len(c) && !found; k++ {
+		c[k], found = skipThrough(c[k], text)
+	}
+	return found
 }
