@@ -1,15 +1,12 @@
 package promql
 
 import (
-	"context"
 	"errors"
 	"maps"
 	"net/http"
 
 	"github.com/prometheus/prometheus/model/labels"
-	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
-	"herringbone/storage/budget"
 	"herringbone/storage/limits"
 	"herringbone/storage/restrict"
 )
@@ -39,12 +36,8 @@ func (a *API) serveTeams(w http.ResponseWriter, r *http.Request) {
 		a.respond(w, r, teamsCardinality{Teams: []limits.TeamUsage{}})
 		return
 	}
-	ctx, response := r.Context(), apiv1.Response{Status: "success"}
+	ctx := r.Context()
 	counts, err := a.opts.CountTeams(ctx, tenants[0], l.Label, s.selectors)
-	if errors.Is(err, errors.ErrUnsupported) {
-		response.Warnings = []string{"the counts are estimated from recent samples, because " + err.Error()}
-		counts, err = a.estimateTeams(ctx, &s, l.Label)
-	}
 	if err != nil {
 		a.respondSourceError(w, r, limits.WrapTimeout(ctx, err))
 		return
@@ -54,25 +47,5 @@ func (a *API) serveTeams(w http.ResponseWriter, r *http.Request) {
 	maps.DeleteFunc(counts, func(value string, _ int) bool {
 		return !filter.Covers(restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, l.Label, value)}))
 	})
-	response.Data = teamsCardinality{Label: l.Label, TeamCount: len(counts), MaxTeams: l.MaxTeams, Teams: l.Closest(maps.All(counts), s.limit)}
-	a.write(w, r, http.StatusOK, response)
-}
-
-// estimateTeams counts the selected series that have recent samples, by their value of a label.
-func (a *API) estimateTeams(ctx context.Context, s *selection, label string) (map[string]int, error) {
-	if a.opts.SeriesIdle > 0 {
-		s.minT = s.maxT - a.opts.SeriesIdle.Milliseconds()
-	}
-	counts := map[string]int{}
-	err := a.eachSeries(ctx, s, func(ls labels.Labels) error {
-		value := ls.Get(label)
-		if counts[value] == 0 {
-			if err := budget.Reserve(ctx, pairBytes+int64(ls.ByteSize())); err != nil { // The key retains all labels.
-				return err
-			}
-		}
-		counts[value]++
-		return nil
-	})
-	return counts, err
+	a.respond(w, r, teamsCardinality{Label: l.Label, TeamCount: len(counts), MaxTeams: l.MaxTeams, Teams: l.Closest(maps.All(counts), s.limit)})
 }

@@ -248,7 +248,7 @@ func (r *Ring) Connect(o *storage.Options) {
 		o.Neighbours = r.Member
 	}
 	if r.clustered() {
-		o.Others, o.Holds = r.otherShards, r.holds
+		o.Others, o.Holds, o.KeepsSeries = r.otherShards, r.holds, r.KeepsSeries
 	}
 	if o.Shard = r.self.Shard; r.keeps() {
 		o.Peers = r

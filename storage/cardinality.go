@@ -39,11 +39,9 @@ func (s *Store) ownCardinality(ctx context.Context, t series.Tenant, names []str
 	if s.ownLog() && s.opts.Neighbours != nil { // They can flush series that this node never sees.
 		return nil, nil
 	}
-	s.observeIndexGaps()
 	knowsDeletes := s.freeDeletedSeries(ctx)
 	allLoaded := s.canView(t, head.NeedEverything()) == nil
-	mayBeBehind := !s.ownLog() && s.holdsSuperseded() // Before the gaps, which open before such a generation is dropped.
-	if !knowsDeletes || !allLoaded || mayBeBehind || s.gaps.affect(t) {
+	if !knowsDeletes || !allLoaded || s.indexHasGap(t) {
 		return nil, nil
 	}
 	known := s.known.Tenant(t)

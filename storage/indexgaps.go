@@ -72,6 +72,13 @@ func (s *Store) observeIndexGaps() {
 	g.layout = layout
 }
 
+// indexHasGap reports whether the label index may differ from a tenant's active series.
+func (s *Store) indexHasGap(t series.Tenant) bool {
+	s.observeIndexGaps()
+	mayBeBehind := !s.ownLog() && s.holdsSuperseded() // Before the gaps, which open before such a generation is dropped.
+	return mayBeBehind || s.gaps.affect(t)
+}
+
 // missedFrames reports whether the flush of a segment may have had writes that this node has not seen. held has the number of the
 // last frame in its memory, by origin.
 func missedFrames(flushes *catalog.Flushes, segment uint64, held map[uint64]uint64) bool {

@@ -77,7 +77,9 @@ type Options struct {
 	// Holds reports whether this node's memory is among those that hold a tenant's unflushed samples. It is nil outside a
 	// cluster. Holds and Others follow the shard layout in the catalog's snapshot.
 	Holds func(series.Tenant) bool
-	// Neighbours have such samples, too, but cannot be queried; nil: there are none.
+	// KeepsSeries reports whether the series with a key belongs to this node's shard. It is nil outside a cluster.
+	KeepsSeries func(t series.Tenant, key []byte) bool
+	// Neighbours have unflushed samples, too, but cannot be queried; nil: there are none.
 	Neighbours Neighbours
 	// Peers are the other nodes that keep the same until it is in files.
 	Peers Peers

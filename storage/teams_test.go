@@ -1,9 +1,12 @@
 package storage
 
 import (
+	"bytes"
 	"errors"
 	"maps"
+	"math"
 	"testing"
+	"time"
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
@@ -36,7 +39,49 @@ func TestCountTeamsAcrossShards(t *testing.T) {
 	}
 	reader := stores[2]
 	reader.shards.Shards = func(series.Tenant) []shardrpc.Shard { return nil }
-	if _, err := reader.CountTeams(t.Context(), tenant, "team", all); !errors.Is(err, errors.ErrUnsupported) {
+	if _, err := reader.CountTeams(t.Context(), tenant, "team", all); !errors.Is(err, series.ErrInvalid) {
 		t.Errorf("without a cluster: got %v", err)
+	}
+}
+
+func TestCountTeamsFindsSeriesThatOnlyFilesHave(t *testing.T) {
+	t.Parallel()
+	const now = 100 * series.DayMillis
+	ofShop := func(name string, at int64) *series.Batch {
+		b := floats(name, at)
+		b.Entries[0].Key = series.AppendKeyLabel(b.Entries[0].Key, "team", "shop")
+		return b
+	}
+	named := func(pattern string) []*promlabels.Matcher {
+		return []*promlabels.Matcher{promlabels.MustNewMatcher(promlabels.MatchRegexp, promlabels.MetricName, pattern)}
+	}
+	r := newRig(t, func(o *Options) {
+		o.Now = func() time.Time { return time.UnixMilli(now) }
+		o.KeepsSeries = func(_ series.Tenant, key []byte) bool { return !bytes.Contains(key, []byte("elsewhere")) }
+	})
+	r.append(ofShop("idle", now-r.opts.SeriesIdle.Milliseconds()-1))
+	for _, at := range []int64{now - 20, now - 10} {
+		for _, name := range []string{"missed", "again", "deleted", "elsewhere", "self"} {
+			r.append(ofShop(name, at))
+		}
+		r.flush()
+	}
+	r.delete(math.MinInt64, math.MaxInt64, named("deleted")...)
+	r.close()
+	r.open()
+	self := ofShop("self", now)
+	self.Origin = series.OriginSelf
+	r.append(self)
+	r.append(ofShop("again", now))
+	r.append(ofShop("new", now))
+
+	for want, selectors := range map[int][][]*promlabels.Matcher{
+		3: {named(".*")},
+		2: {named("missed|again"), named("again|self|missed")},
+		1: {named("missed")},
+	} {
+		if got, err := r.store.CountTeams(t.Context(), tenant, "team", selectors); err != nil || !maps.Equal(got, map[string]int{"shop": want}) {
+			t.Errorf("%v: got %v, %v, want %d", selectors, got, err, want)
+		}
 	}
 }

@@ -88,24 +88,38 @@ func (s *Store) ForgetTenant(t series.Tenant) {
 // RestoreActiveSeries makes a tenant's series active again that have a sample in files within SeriesIdle, so that new series
 // cannot take their place in a limit after a restart. keeps reports whether the series with a key belongs to this node.
 func (s *Store) RestoreActiveSeries(ctx context.Context, t series.Tenant, keeps func(key []byte) bool) error {
-	snapshot := s.catalog.Snapshot()
-	now, o := s.now(), s.tuned()
-	q := series.Query{MinT: now.Add(-o.SeriesIdle).UnixMilli(), MaxT: math.MaxInt64}
+	now, maxBytes := s.now().Unix(), s.tuned().maxSeriesBytes()
 	scratch := head.NewScratch()
+	return s.eachActiveInFiles(ctx, t, nil, keeps, func(ls promlabels.Labels, lastSample int64) bool {
+		if s.known.Bytes() < maxBytes {
+			known := s.known.EnsureTenant(t)
+			known.Activate(known.Ensure(ls, scratch, min(lastSample/1000, now)))
+		}
+		return true
+	})
+}
+
+// eachActiveInFiles calls fn with the matching series that have a sample within SeriesIdle, once for each file that has them.
+// If fn returns false, the rest of that file is skipped.
+func (s *Store) eachActiveInFiles(ctx context.Context, t series.Tenant, matchers []*promlabels.Matcher, keeps func(key []byte) bool,
+	fn func(ls promlabels.Labels, lastSample int64) (more bool),
+) error {
+	snapshot := s.catalog.Snapshot()
+	q := series.Query{Matchers: matchers, MinT: s.now().Add(-s.tuned().SeriesIdle).UnixMilli(), MaxT: math.MaxInt64}
 	var key []byte
 	for _, f := range slices.Backward(snapshot.Files(t, manifest.Samples, q.MinT, q.MaxT)) { // The newest sets the idle time.
 		file, err := s.files.Acquire(ctx, f)
 		if err != nil {
 			return err
 		}
-		known, mask := s.known.EnsureTenant(t), snapshot.Mask(f)
+		mask := snapshot.Mask(f)
 		err = file.Match(ctx, &q, func(e block.Entry) bool {
 			r, ls := e.Ref(), e.Labels()
 			key = series.AppendKey(key[:0], ls)
-			if keeps(key) && !mask.Of(ls).Covers(r.MaxT, r.MaxT) && s.known.Bytes() < o.maxSeriesBytes() {
-				known.Activate(known.Ensure(ls, scratch, min(r.MaxT/1000, now.Unix())))
+			if !keeps(key) || mask.Of(ls).Covers(r.MaxT, r.MaxT) {
+				return true
 			}
-			return true
+			return fn(ls, r.MaxT)
 		})
 		s.files.Release(file)
 		if err := cmp.Or(err, ctx.Err()); err != nil {

@@ -103,7 +103,13 @@ func (t *Index) CountTeams(ctx context.Context, label string, selectors [][]*pro
 }
 
 func (t *Index) countsForTeam(s *Series) bool {
+	active, exempt := t.Activity(s)
+	return active && !exempt
+}
+
+// Activity reports whether a series is active on this shard, and whether the limits ignore it.
+func (t *Index) Activity(s *Series) (active, exempt bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return !s.isExempt() && !s.Left() && t.active.includes(s)
+	return !s.Left() && t.active.includes(s), s.isExempt()
 }

@@ -1,5 +1,5 @@
 import { ApiError } from '../api/client';
-import { getWithWarnings, useRead } from '../api/read';
+import { get, useRead } from '../api/read';
 import { count, whole } from '../format/number';
 import { type Column, DataGrid } from '../parts/grid';
 import { Failure } from '../parts/state';
@@ -28,12 +28,12 @@ function percent(t: Team) {
 
 /** TeamLimits lists the teams that are closest to their series limit, if the tenant has such a limit. */
 export function TeamLimits() {
-  const asked = useRead(getWithWarnings<Teams>('api/v1/cardinality/teams', { limit: '100' }));
+  const asked = useRead(get<Teams>('api/v1/cardinality/teams', { limit: '100' }));
   const status = asked.error instanceof ApiError ? asked.error.status : undefined;
-  if (status === 422) return <p className="note warn">The series of each team cannot be counted within the query limits.</p>;
+  if (asked.error && status === 422) return <p className="note warn">The series of each team cannot be counted: {asked.error.message}</p>;
   if (asked.error) return status === 404 ? null : <Failure error={asked.error} />;
-  if (!asked.data?.data.teams.length) return null;
-  const { label, teamCount, teams } = asked.data.data;
+  if (!asked.data?.teams.length) return null;
+  const { label, teamCount, teams } = asked.data;
   const columns: Column<Team>[] = [
     { name: label, key: (t) => t.value, cell: (t) => t.value || `(no ${label})` },
     { name: 'Active series', number: true, key: (t) => t.activeSeries, cell: (t) => whole(t.activeSeries) },
@@ -43,7 +43,6 @@ export function TeamLimits() {
   return (
     <section className="panel">
       <h2>Teams closest to their series limit</h2>
-      {asked.data.warnings.map((text) => <p key={text} className="note warn">Warning: {text}.</p>)}
       <DataGrid label="Teams closest to their series limit" columns={columns} rows={teams} height={320} />
       {teamCount > teams.length && <p className="quiet">Showing {teams.length} of {count(teamCount, 'team')}.</p>}
     </section>
