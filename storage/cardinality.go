@@ -36,12 +36,9 @@ func (s *Store) CountActiveSeries(ctx context.Context, t series.Tenant, names []
 
 // ownCardinality is CountActiveSeries for this node's shard.
 func (s *Store) ownCardinality(ctx context.Context, t series.Tenant, names []string) (*series.Cardinality, error) {
-	if s.ownLog() && s.opts.Neighbours != nil { // They can flush series that this node never sees.
-		return nil, nil
-	}
 	knowsDeletes := s.freeDeletedSeries(ctx)
 	allLoaded := s.canView(t, head.NeedEverything()) == nil
-	if !knowsDeletes || !allLoaded || s.indexHasGap(t) {
+	if !knowsDeletes || !allLoaded || s.mayHaveUnseenFlushes() || s.gaps.affect(t) {
 		return nil, nil
 	}
 	known := s.known.Tenant(t)

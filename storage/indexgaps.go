@@ -26,6 +26,11 @@ type indexGaps struct {
 	mu     sync.Mutex
 	opened map[series.Tenant]time.Time // AllTenants has the gaps that affect every tenant.
 	layout *manifest.Layout            // nil before the first call of observe.
+
+	// Only the gaps that affect every tenant leave series out. sharedGaps counts them, and restored has its value from
+	// before a tenant's active series were last restored from files.
+	sharedGaps uint64
+	restored   map[series.Tenant]uint64
 }
 
 func (g *indexGaps) open(t series.Tenant, now time.Time) {
@@ -39,6 +44,31 @@ func (g *indexGaps) openLocked(t series.Tenant, now time.Time) {
 		g.opened = map[series.Tenant]time.Time{}
 	}
 	g.opened[t] = now
+	if t == AllTenants {
+		g.sharedGaps++
+	}
+}
+
+// beginRestore returns the function to call once all active series of a tenant have been restored from files.
+func (g *indexGaps) beginRestore(t series.Tenant) (done func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	covered := g.sharedGaps
+	return func() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		if g.restored == nil {
+			g.restored = map[series.Tenant]uint64{}
+		}
+		g.restored[t] = covered
+	}
+}
+
+func (g *indexGaps) omitSeriesOf(t series.Tenant) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	_, shared := g.opened[AllTenants]
+	return shared && g.restored[t] != g.sharedGaps
 }
 
 func (g *indexGaps) affect(t series.Tenant) bool {
@@ -72,11 +102,14 @@ func (s *Store) observeIndexGaps() {
 	g.layout = layout
 }
 
-// indexHasGap reports whether the label index may differ from a tenant's active series.
-func (s *Store) indexHasGap(t series.Tenant) bool {
+// mayHaveUnseenFlushes reports whether files can have series that this node has never seen, although no gap is open. It has to be
+// called before looking at the gaps, which open before a superseded generation is dropped.
+func (s *Store) mayHaveUnseenFlushes() bool {
 	s.observeIndexGaps()
-	mayBeBehind := !s.ownLog() && s.holdsSuperseded() // Before the gaps, which open before such a generation is dropped.
-	return mayBeBehind || s.gaps.affect(t)
+	if s.ownLog() {
+		return s.opts.Neighbours != nil
+	}
+	return s.holdsSuperseded()
 }
 
 // missedFrames reports whether the flush of a segment may have had writes that this node has not seen. held has the number of the

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
@@ -44,8 +45,11 @@ func (s *Store) ownTeams(ctx context.Context, t series.Tenant, label string, sel
 	if s.opts.ReadOnly || !s.holds(t) {
 		return nil, nil
 	}
+	if err := s.canView(t, head.NeedEverything()); err != nil {
+		return nil, err
+	}
 	count := s.countTeamsInIndex
-	if s.indexHasGap(t) {
+	if s.mayHaveUnseenFlushes() || s.gaps.omitSeriesOf(t) {
 		count = s.countTeamsWithFiles
 	}
 	counts, err := count(ctx, t, label, selectors)
@@ -84,9 +88,9 @@ func (s *Store) countTeamsWithFiles(ctx context.Context, t series.Tenant, label 
 		if known := s.known.Tenant(t); known != nil { // First, because only the index knows which series are exempt.
 			err := known.Search(ctx, matchers, func(m *head.Series) bool {
 				active, exempt := known.Activity(m)
-				return !active || c.add(m.Labels, exempt)
+				return (!active || c.add(m.Labels, exempt)) && ctx.Err() == nil
 			})
-			if err != nil {
+			if err := cmp.Or(err, ctx.Err()); err != nil {
 				return nil, err
 			}
 		}

@@ -84,4 +84,19 @@ func TestCountTeamsFindsSeriesThatOnlyFilesHave(t *testing.T) {
 			t.Errorf("%v: got %v, %v, want %d", selectors, got, err, want)
 		}
 	}
+
+	if err := r.store.RestoreActiveSeries(t.Context(), tenant, func([]byte) bool { return true }); err != nil {
+		t.Fatal(err)
+	}
+	r.delete(math.MinInt64, math.MaxInt64, named("new")...)
+	if r.store.gaps.omitSeriesOf(tenant) {
+		t.Error("the counts need files although the index was restored")
+	}
+	active, err := r.store.Generation()
+	if err = errors.Join(err, r.store.Follow(active+2)); err != nil {
+		t.Fatal(err)
+	}
+	if !r.store.gaps.omitSeriesOf(tenant) {
+		t.Error("the counts rely on the index although it has missed a generation")
+	}
 }

@@ -88,15 +88,24 @@ func (s *Store) ForgetTenant(t series.Tenant) {
 // RestoreActiveSeries makes a tenant's series active again that have a sample in files within SeriesIdle, so that new series
 // cannot take their place in a limit after a restart. keeps reports whether the series with a key belongs to this node.
 func (s *Store) RestoreActiveSeries(ctx context.Context, t series.Tenant, keeps func(key []byte) bool) error {
+	s.observeIndexGaps()
+	done := s.gaps.beginRestore(t)
+	complete := s.catalog.Known() && !s.catalog.Provisional()
 	now, maxBytes := s.now().Unix(), s.tuned().maxSeriesBytes()
 	scratch := head.NewScratch()
-	return s.eachActiveInFiles(ctx, t, nil, keeps, func(ls promlabels.Labels, lastSample int64) bool {
-		if s.known.Bytes() < maxBytes {
-			known := s.known.EnsureTenant(t)
-			known.Activate(known.Ensure(ls, scratch, min(lastSample/1000, now)))
+	err := s.eachActiveInFiles(ctx, t, nil, keeps, func(ls promlabels.Labels, lastSample int64) bool {
+		if s.known.Bytes() >= maxBytes {
+			complete = false
+			return false
 		}
+		known := s.known.EnsureTenant(t)
+		known.Activate(known.Ensure(ls, scratch, min(lastSample/1000, now)))
 		return true
 	})
+	if complete && err == nil {
+		done()
+	}
+	return err
 }
 
 // eachActiveInFiles calls fn with the matching series that have a sample within SeriesIdle, once for each file that has them.
