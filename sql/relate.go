@@ -52,7 +52,7 @@ func (q *query) checkRange(ref syntax.Table) error {
 	case err == nil:
 		return nil
 	case ref.Filter.MinT == math.MinInt64:
-		return fmt.Errorf("table %q has no lower time bound (compare its time with a constant), so %w", ref.Name, err)
+		return fmt.Errorf("table %q has no lower time bound (compare its time with a constant wherever it is read, also in subqueries and on both sides of a join), so %w", ref.Name, err)
 	}
 	return fmt.Errorf("table %q: %w", ref.Name, err)
 }
