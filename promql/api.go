@@ -29,7 +29,7 @@ type API struct {
 	origins   *regexp.Regexp
 	metrics   *metrics
 	log       *slog.Logger
-	started   time.Time
+	created   time.Time
 	v1        *apiv1.API
 	streams   *streams
 	handler   http.Handler
@@ -71,7 +71,7 @@ func New(opts Options) (*API, error) {
 		origins:   origins,
 		metrics:   newMetrics(opts.Registerer),
 		log:       opts.Logger,
-		started:   time.Now(),
+		created:   time.Now(),
 		streams:   &streams{},
 	}
 	a.parser = &boundedParser{Parser: opts.parser(), length: opts.MaxLength, nodes: opts.MaxNodes, refused: a.metrics.refused}

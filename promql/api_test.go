@@ -162,9 +162,13 @@ func TestBuildInfoHasNoFeatures(t *testing.T) {
 }
 
 func TestRuntimeInfo(t *testing.T) {
-	h := testAPI(t, filled(t), func(o *Options) { o.Retention = func() string { return "15d" } }).Handler()
-	if w := get(h, "/api/v1/status/runtimeinfo"); w.Code != 200 || !strings.Contains(w.Body.String(), `"storageRetention":"15d"`) {
-		t.Errorf("%d %s", w.Code, w.Body)
+	h := testAPI(t, filled(t), func(o *Options) {
+		o.Retention, o.Started = func() string { return "15d" }, time.Unix(60, 0).UTC()
+	}).Handler()
+	for _, want := range []string{`"storageRetention":"15d"`, `"startTime":"1970-01-01T00:01:00Z"`} {
+		if w := get(h, "/api/v1/status/runtimeinfo"); w.Code != 200 || !strings.Contains(w.Body.String(), want) {
+			t.Errorf("%d %s lacks %s", w.Code, w.Body, want)
+		}
 	}
 }
 

@@ -48,6 +48,7 @@ type Options struct {
 	Registerer prometheus.Registerer // nil: metrics are not registered.
 	Gatherer   prometheus.Gatherer   // For status/self_metrics; nil: empty.
 	Logger     *slog.Logger          // nil: no logs.
+	Started    time.Time             // When the process started. Zero: when the API was created, which a reload does again.
 
 	Tracker          *queries.Tracker // Lists running queries. nil: they are not listed.
 	Memory           *budget.Budget   // Shared by all queries. nil: only MaxSamples bounds them.

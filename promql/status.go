@@ -1,6 +1,7 @@
 package promql
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -42,12 +43,12 @@ func (a *API) runtimeInfo() (apiv1.RuntimeInfo, error) {
 		return apiv1.RuntimeInfo{}, err
 	}
 	return apiv1.RuntimeInfo{
-		StartTime:           a.started,
+		StartTime:           cmp.Or(a.opts.Started, a.created),
 		CWD:                 dir,
 		Hostname:            host,
 		ServerTime:          time.Now().UTC(),
 		ReloadConfigSuccess: true,
-		LastConfigTime:      a.started,
+		LastConfigTime:      a.created,
 		GoroutineCount:      runtime.NumGoroutine(),
 		GOMAXPROCS:          runtime.GOMAXPROCS(0),
 		GOMEMLIMIT:          debug.SetMemoryLimit(-1),

@@ -103,7 +103,7 @@ visit('cardinality shows large and unread metrics', 'status?show=cardinality', a
   await page.getByLabel('Selector').fill('sensor_celsius');
   await page.getByRole('button', { name: 'Apply' }).click();
   await page.reload(); // The selector is in the URL.
-  await page.getByRole('heading', { name: '200 matching series' }).waitFor();
+  await page.getByRole('heading', { name: '200 matching series with samples' }).waitFor();
   await page.getByRole('region', { name: 'Labels with the most values' }).getByText('__name__').click();
   await page.getByRole('region', { name: 'Values of __name__ with the most series' }).getByText('sensor_celsius').waitFor();
 });

@@ -130,7 +130,7 @@ visit('Explore and cardinality work under series_per_query', 'explore?metric=lim
   await page.getByRole('heading', { name: 'Teams closest to their series limit' }).waitFor();
   const counted = page.waitForResponse((r) => r.url().endsWith('api/v1/query') && r.ok()); // Only the selected series are within the limit.
   await page.getByRole('region', { name: 'Metrics by daily usage' }).getByRole('button', { name: 'limited_small' }).click();
-  await page.getByRole('heading', { name: '1 matching series' }).waitFor();
+  await page.getByRole('heading', { name: '1 matching series with samples in the last hour' }).waitFor();
   await counted;
   await page.getByRole('row', { name: /^limited_small 1 100.0% – –$/ }).waitFor();
   assert.equal(await page.getByRole('alert').count(), 0);

@@ -34,7 +34,7 @@ export function MetricList({ metrics, chosen, onChoose, onSearch }: Props) {
   return (
     <nav className="metrics" aria-label="Metrics">
       <input type="search" placeholder="Search metrics" aria-label="Search metrics" value={text} autoFocus onChange={(e) => setText(e.target.value)} onKeyDown={move} />
-      <p className="found">{`${text ? `${whole(found.length)} of ` : ''}${count(metrics.length, 'metric')}`}<span>Series</span></p>
+      <p className="found">{`${text ? `${whole(found.length)} of ` : ''}${count(metrics.length, 'metric')}`}<span title="Series that were written recently. Older series are not counted.">Active series</span></p>
       <NameList items={found} nameOf={(m) => m.name} titleOf={(m) => m.help || m.name} chosen={chosen} rowHeight={rowHeight} onChoose={onChoose}>
         {(m) => (
           <>

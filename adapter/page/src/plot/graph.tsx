@@ -8,7 +8,7 @@ import { colour } from './colours';
 import { type Dot, drawDots, nearestDot } from './dots';
 import { Frame, axes, cursor, inZone } from './frame';
 import { Legend } from './legend';
-import { type Band, type Grid, isolated, logarithms, nearestBand, stack, timeRange } from './lines';
+import { type Band, type Grid, isolated, joined, logarithms, nearestBand, stack, timeRange } from './lines';
 import { Tip, type TipText } from './tip';
 
 export interface GraphProps {
@@ -16,8 +16,6 @@ export interface GraphProps {
   unit?: string;
   stack?: boolean;
   log?: boolean;
-  /** Joins samples with times of other lines between them. */
-  join?: boolean;
   exemplars?: Exemplar[];
   height?: number;
   onZoom?: (from: number, to: number) => void;
@@ -53,7 +51,7 @@ const decadeAxis = (unit: string): uPlot.Axis => ({ incrs: [1, 2, 5, 10, 20, 50,
 const fromZero: uPlot.Scale = { range: (_, min, max) => (min || max ? [1.05 * Math.min(min, 0), 1.05 * Math.max(max, 0)] : [0, 1]) };
 
 /** Graph shows lines over time with their legend. */
-export function Graph({ grid, unit = '', stack: stacked = false, log = false, join = false, exemplars, height, onZoom, ...props }: GraphProps) {
+export function Graph({ grid, unit = '', stack: stacked = false, log = false, exemplars, height, onZoom, ...props }: GraphProps) {
   const { zone, dark } = useSettings();
   const [ownSelection, setOwnSelection] = useState<string[]>([]);
   const { selected = ownSelection, onSelect = setOwnSelection } = props;
@@ -61,14 +59,16 @@ export function Graph({ grid, unit = '', stack: stacked = false, log = false, jo
   const [tip, setTip] = useState<TipText>();
 
   const drawn = useMemo(() => drawnOf(grid, only, stacked, log), [grid, only, stacked, log]);
-  const data = useMemo(() => [grid.times, ...drawn.bands.map((b) => b.to)] as uPlot.AlignedData, [grid, drawn]);
+  const data = useMemo(() => [grid.times, ...drawn.bands.map((b, i) => joined(b.to, grid.lines[drawn.lines[i]!]!))] as uPlot.AlignedData, [grid, drawn]);
   const options = useMemo(() => {
     const dots: Dot[] = [];
     // On a dense grid, uPlot draws only lines unless the filter returns points.
-    const filter = (u: uPlot, series: number, showsAll: boolean) => (showsAll ? null : isolated(u.data[series]!, (pointSize * grid.times.length) / u.width, join));
+    const filter = (u: uPlot, series: number, showsAll: boolean) => (showsAll ? null : isolated(u.data[series]!, (pointSize * grid.times.length) / u.width));
     const look = (line: number): uPlot.Series => {
       const stroke = colour(line, dark);
-      return { stroke, width: 1.5, points: { size: pointSize, fill: stroke, filter }, spanGaps: join };
+      // A line that continues across missing values is thin and marks each value, so that it does not suggest data in between.
+      if (grid.lines[line]!.breaks) return { stroke, width: 0.75, points: { show: true, size: pointSize, width: 0, fill: stroke } };
+      return { stroke, width: 1.5, points: { size: pointSize, fill: stroke, filter } };
     };
     const [x, y] = axes(zone, unit);
     return {
@@ -83,7 +83,7 @@ export function Graph({ grid, unit = '', stack: stacked = false, log = false, jo
         draw: [(u: uPlot) => drawDots(u, exemplars ?? [], dots, log ? Math.log10 : undefined)],
       },
     };
-  }, [grid, drawn, zone, dark, unit, stacked, log, join, exemplars]);
+  }, [grid, drawn, zone, dark, unit, stacked, log, exemplars]);
 
   return (
     <>

@@ -8,6 +8,8 @@ export interface Line {
   /** The name where all lines are listed, without what they share. */
   short?: string;
   values: (number | null)[];
+  /** If set, the line is interrupted only at these indexes, and continues across the other times at which it has no value. */
+  breaks?: ReadonlySet<number>;
 }
 
 export interface Grid {
@@ -116,8 +118,11 @@ export function nearestBand(bands: Band[], at: number, value: number): number {
   return best;
 }
 
+/** joined prepares the positions of a line for uPlot, which interrupts a line at null and continues it across undefined. */
+export const joined = (positions: (number | null)[], { breaks }: Line) => (breaks ? positions.map((v, at) => v ?? (breaks.has(at) ? null : undefined)) : positions);
+
 /** isolated returns the indexes of the values in runs that span fewer than minSteps steps. A line through those is too short to see. */
-export function isolated(values: ArrayLike<number | null | undefined>, minSteps: number, joinGaps: boolean): number[] {
+export function isolated(values: ArrayLike<number | null | undefined>, minSteps: number): number[] {
   const found: number[] = [];
   let run: number[] = [];
   const endRun = () => {
@@ -126,7 +131,7 @@ export function isolated(values: ArrayLike<number | null | undefined>, minSteps:
   };
   for (let i = 0; i < values.length; i++) {
     if (values[i] != null) run.push(i);
-    else if (!joinGaps && run.length > 0) endRun();
+    else if (run.length > 0) endRun();
   }
   endRun();
   return found;

@@ -30,18 +30,22 @@ export function seriesOfRows({ columns, rows, zone }: Result): Grid | undefined 
   const position = new Map(times.map((at, i) => [at, i]));
   const lines = new Map<string, Line>();
   const undrawn = new Set<string>();
+  const breaks = new Map<string, Set<number>>(); // A NULL can come before the first value of its line.
+  const breaksOf = (key: string) => breaks.get(key) ?? breaks.set(key, new Set()).get(key)!;
   let [repeated, nonFinite] = [0, 0];
   for (const { row, at } of timed) {
     const identity = JSON.stringify(identifying.map((i) => row[i]));
-    for (const column of filled.filter((i) => row[i] !== null)) {
+    for (const column of filled) {
       const key = `${column} ${identity}`;
+      const value = row[column] === null ? NaN : parseFloat64(row[column]!);
+      if (!Number.isFinite(value)) breaksOf(key).add(position.get(at)!);
+      if (row[column] === null) continue;
       if (!lines.has(key) && lines.size === maxLines) {
         undrawn.add(key);
         continue;
       }
-      const line = lines.get(key) ?? { name: nameOf(columns, row, identifying, column, filled.length > 1), values: new Array<number | null>(times.length).fill(null) };
+      const line = lines.get(key) ?? { name: nameOf(columns, row, identifying, column, filled.length > 1), values: new Array<number | null>(times.length).fill(null), breaks: breaksOf(key) };
       lines.set(key, line);
-      const value = parseFloat64(row[column]!);
       if (!Number.isFinite(value)) nonFinite++;
       else if (line.values[position.get(at)!] !== null) repeated++;
       else line.values[position.get(at)!] = value;

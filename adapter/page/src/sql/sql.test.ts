@@ -3,6 +3,7 @@ import { sortedBy } from '../format/order';
 import { quoteName, tableBehind } from './names';
 import { placeOf } from './position';
 import { previewOf, previewOfRemaining } from './preview';
+import { joined } from '../plot/lines';
 import { maxLines, seriesOfRows } from './series';
 import { type Value, columnKind, parseValue } from './values';
 
@@ -46,6 +47,12 @@ test('every row is drawn or counted in a note', () => {
   const drawn = lines.flatMap((l) => l.values).filter((v) => v !== null).length;
   expect(notes).toHaveLength(3);
   expect(notes.reduce((sum, note) => sum + Number(/\d+/.exec(note)![0]), drawn)).toBe(rows.length);
+});
+
+test('a line stops at NULL and NaN, but not at the times of other lines', () => {
+  const rows: Value[][] = [[at(1), 'a', null], [at(0), 'a', 1], [at(2), 'a', 2], [at(3), 'b', 7], [at(4), 'a', 3], [at(5), 'a', 'NaN'], [at(6), 'a', 4]];
+  const [a] = draw(['host VARCHAR', 'value DOUBLE'], rows).lines;
+  expect(joined(a!.values, a!)).toStrictEqual([1, null, 2, undefined, 3, null, 4]);
 });
 
 test('the cap on lines is reported', () => {

@@ -110,7 +110,7 @@ function SelectionForm({ of, choose }: { of: Selection; choose: (of: Selection) 
 
 function Counts({ of, all, choose }: { of: Selection; all: Statistics; choose: (of: Selection) => void }) {
   const total = all.headStats.numSeries;
-  const title = of.match || of.date ? `${whole(total)} matching series` : undefined;
+  const title = of.match || of.date ? `${whole(total)} matching series with samples ${of.date ? `on ${of.date} (UTC)` : 'in the last hour'}` : undefined;
   return (
     <>
       {title ? <section className="panel"><h2>{title}</h2></section> : <Growth total={total} />}
@@ -195,7 +195,7 @@ interface TableProps {
 function Table({ title, rows, total, name, more = [], onRow }: TableProps) {
   const columns: Column<Counted>[] = [
     { name: 'Name', key: (r) => r.name, cell: (r) => name(r.name) },
-    { name: total ? 'Series' : 'Values', number: true, key: (r) => r.value, cell: (r) => whole(r.value) },
+    { name: total === undefined ? 'Values' : 'Series', number: true, key: (r) => r.value, cell: (r) => whole(r.value) },
   ];
   if (total) columns.push({ name: '% of total', number: true, key: (r) => r.value, cell: (r) => `${((100 * r.value) / total).toFixed(1)}%` });
   return (
