@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"slices"
 
 	"go.yaml.in/yaml/v3"
 
@@ -56,11 +57,13 @@ func (c Config) UpgradeNotes(file string, expand bool) ([]string, error) {
 	note(c.Flight.Listen != "" && c.Tenants.Mode == "",
 		`Flight SQL rejects a database other than "default" while multi-tenancy is disabled: change the clients' database, or set tenants.mode to off`)
 	note(forwards && c.Forward.AllTenants == nil && !c.Tenants.ExplicitOff(),
-		"samples of tenants other than default are queued but not forwarded until forward.all_tenants is set: set it to true if every receiver separates tenants, and otherwise to false")
+		"samples of tenants other than default are queued but not forwarded until forward.all_tenants is set: as you upgrade each node, set it to true if every receiver separates tenants, and otherwise to false")
 	for i, receiver := range set.Forward.RemoteWrite {
 		note(receiver.SendNativeHistograms == nil,
 			fmt.Sprintf("forward.remote_write[%d].send_native_histograms defaults to true: set it to false if the receiver does not support them", i))
 	}
+	note(slices.ContainsFunc(c.Downsampling, func(r DownsamplingRule) bool { return r.KeepSamples != nil && !*r.KeepSamples }),
+		"queries that need samples dropped by keep_samples: false fail, and so do late writes to dropped intervals: check your rules, dashboards and the rule's after")
 	note(readsWithoutCluster,
 		"a query node outside a cluster fails reads while another node has unflushed samples: form a cluster with cluster.replicas, or query the node that ingests")
 	note(c.Roles.Has(Ingest) && !c.Roles.Has(Query) && c.Query.Memory == 0,
