@@ -4,7 +4,7 @@ import { api, hold, lose, numbered, record, resend, store, stored } from './netw
 
 const form = 'status?show=deletes';
 const dialog = (page) => page.getByRole('dialog');
-const deleted = (page) => page.getByText(/Series deleted. Delete request ID: \w+/);
+const deleted = (page) => page.getByText(/Samples deleted. Delete request ID: \w+/);
 
 async function preview(page, selector) {
   await fill(page.getByLabel('Selector'), selector);

@@ -58,7 +58,7 @@ test('SQL deletes through the dialog', async () => {
   assert.deepEqual(await hosts(), ['a', 'b', 'c']);
   await type('2');
   await page.keyboard.press('Enter');
-  await shows('Series deleted.');
+  await shows('Samples deleted.');
   assert.deepEqual(await hosts(), ['c']);
 });
 

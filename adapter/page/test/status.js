@@ -141,7 +141,7 @@ visit('a delete shows what it hides and wants its number', 'status?show=deletes'
   await page.getByLabel('Type the number of series to confirm').fill('10');
   await accessible(page);
   await remove.click();
-  await page.getByText(/Series deleted. Delete request ID: \w+/).waitFor();
+  await page.getByText(/Samples deleted. Delete request ID: \w+/).waitFor();
   await page.getByRole('region', { name: 'Delete requests' }).getByText('bulk_0998').waitFor();
   const answer = await fetch(`${base}api/v1/series?match[]={__name__=~"bulk_0998[0-9]_total"}`);
   assert.deepEqual((await answer.json()).data, []);

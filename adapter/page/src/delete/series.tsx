@@ -82,7 +82,7 @@ export function DeleteSeries({ selection, onCancel }: Props) {
     }
   }, ['api/v1/admin/deletes']);
 
-  if (receipt !== undefined) return <p className="note" role="status">Series deleted.{receipt && ` Delete request ID: ${receipt}`}</p>;
+  if (receipt !== undefined) return <p className="note" role="status">Samples deleted.{receipt && ` Delete request ID: ${receipt}`}</p>;
   const refusal = hasStatus(deletion.error, 400) ? deletion.error : undefined;
   // The dialog stays closed after any other failure. Another attempt needs a new preview, because this one may have been applied.
   if (deletion.error && !refusal) return <Failure error={deletion.error} />;

@@ -8,7 +8,7 @@ export interface Line {
   /** The name where all lines are listed, without what they share. */
   short?: string;
   values: (number | null)[];
-  /** If set, the line is interrupted only at these indexes, and continues across the other times at which it has no value. */
+  /** If set, the line is interrupted only around these indexes, and continues across the other times at which it has no value. */
   breaks?: ReadonlySet<number>;
 }
 
@@ -119,7 +119,17 @@ export function nearestBand(bands: Band[], at: number, value: number): number {
 }
 
 /** joined prepares the positions of a line for uPlot, which interrupts a line at null and continues it across undefined. */
-export const joined = (positions: (number | null)[], { breaks }: Line) => (breaks ? positions.map((v, at) => v ?? (breaks.has(at) ? null : undefined)) : positions);
+export function joined(positions: (number | null)[], { breaks }: Line): (number | null | undefined)[] {
+  if (!breaks) return positions;
+  const result: (number | null | undefined)[] = positions.map((v) => v ?? undefined);
+  // A break removes the line between the values on either side of it. uPlot would clear only as far as the neighbouring times.
+  for (const at of breaks) {
+    if (result[at] !== undefined) continue;
+    for (let i = at; i >= 0 && result[i] === undefined; i--) result[i] = null;
+    for (let i = at + 1; i < result.length && result[i] === undefined; i++) result[i] = null;
+  }
+  return result;
+}
 
 /** isolated returns the indexes of the values in runs that span fewer than minSteps steps. A line through those is too short to see. */
 export function isolated(values: ArrayLike<number | null | undefined>, minSteps: number): number[] {

@@ -53,6 +53,8 @@ export function seriesOfRows({ columns, rows, zone }: Result): Grid | undefined 
   }
   const notes = nonFiniteNote(nonFinite);
   if (undrawn.size > 0) notes.push(`Only the first ${maxLines} of ${whole(maxLines + undrawn.size)} series are drawn.`);
+  const onlyNull = [...breaks.keys()].filter((key) => !lines.has(key) && !undrawn.has(key)).length;
+  if (onlyNull > 0) notes.push(`Not drawn: ${whole(onlyNull)} series with only NULL.`);
   if (repeated > 0) notes.push(`Not drawn: ${count(repeated, 'value')} with the same series and time as an earlier row. Aggregate them, or select a column that tells them apart, as text.`);
   if (timed.length < rows.length) notes.push(`Not drawn: ${count(rows.length - timed.length, 'row')} without a finite time.`);
   return { times, lines: distinctlyNamed([...lines.values()]), notes };

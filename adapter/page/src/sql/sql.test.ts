@@ -55,6 +55,12 @@ test('a line stops at NULL and NaN, but not at the times of other lines', () => 
   expect(joined(a!.values, a!)).toStrictEqual([1, null, 2, undefined, 3, null, 4]);
 });
 
+test('a NULL interrupts its line from one value to the next, and a series without values is reported', () => {
+  const rows: Value[][] = [[at(0), 'a', 1], [at(1), 'b', 7], [at(2), 'a', null], [at(3), 'b', 7], [at(4), 'a', 2], [at(4), 'c', null]];
+  const { lines: [a], notes } = draw(['host VARCHAR', 'value DOUBLE'], rows);
+  expect([joined(a!.values, a!), notes]).toStrictEqual([[1, null, null, null, 2], ['Not drawn: 1 series with only NULL.']]);
+});
+
 test('the cap on lines is reported', () => {
   const { lines, notes } = draw(['host VARCHAR', 'value DOUBLE'], Array.from({ length: 250 }, (_, i) => [at(0), String(i), 1]));
   expect([lines.length, notes]).toEqual([maxLines, ['Only the first 200 of 250 series are drawn.']]);
