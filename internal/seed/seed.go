@@ -9,10 +9,14 @@ import (
 	"math/rand/v2"
 	"os"
 	"strconv"
+	"sync"
 	"testing"
 )
 
 const fixed = 1
+
+// drawn has the seed of each running test, so that one setting replays a test whose helpers each call For.
+var drawn sync.Map
 
 // For returns the seed for t and logs the setting that replays it.
 func For(t testing.TB) uint64 {
@@ -21,6 +25,10 @@ func For(t testing.TB) uint64 {
 	if err != nil {
 		t.Fatalf("SEED must be a non-negative integer or \"random\": %v", err)
 	}
+	if earlier, found := drawn.LoadOrStore(t, n); found {
+		return earlier.(uint64)
+	}
+	t.Cleanup(func() { drawn.Delete(t) })
 	t.Logf("SEED=%d", n)
 	return n
 }
