@@ -303,7 +303,7 @@ fuzz:
 
 # For a nightly run or before a release. Each part can run alone, and must stay under an hour on 2 cores.
 # A part in LONG_TIERS runs the tests that declare its tier (see internal/tier).
-LONG_TIERS   := long-model long-cluster long-load long-year long-release long-arm64 long-sso long-interop long-kubernetes
+LONG_TIERS   := long-model long-downsampling long-cluster long-load long-year long-release long-arm64 long-sso long-interop long-kubernetes
 LONG_TARGETS := long-unit long-race long-fuzz $(LONG_TIERS)
 
 .PHONY: $(LONG_TARGETS) release-tools sso-tools
@@ -314,7 +314,7 @@ $(LONG_TARGETS): export PATH := $(PATH):/usr/sbin:/sbin
 $(LONG_TIERS): long-%:
 	TIER=$* $(INTEGRATIONENV) $(GOTEST) $(call packages_with,tier.$*)
 
-long-model long-cluster long-load long-release: integration-tools
+long-model long-downsampling long-cluster long-load long-release: integration-tools
 long-release: release-tools $(if $(value TESTFLAGS),,test-python-benchmarks)
 long-year: postgres versitygw
 long-arm64: integration-packages emulator

@@ -26,7 +26,7 @@ import (
 // History n uses the seed SEED+n, so SEED=<the name of the subtest> replays it as the first.
 
 func TestDownsamplingModel(t *testing.T) {
-	tier.In(t, tier.Short, tier.Model)
+	tier.In(t, tier.Short, tier.Downsampling)
 	t.Parallel()
 	forEachRuleSet(t, tier.Size(1, len(ruleSets), 200), func(t *testing.T) []*runningNode {
 		return []*runningNode{newNode(t, "")}
@@ -34,7 +34,7 @@ func TestDownsamplingModel(t *testing.T) {
 }
 
 func TestDownsamplingModelWithReplicas(t *testing.T) {
-	tier.In(t, tier.Normal, tier.Model)
+	tier.In(t, tier.Normal, tier.Downsampling)
 	t.Parallel()
 	forEachRuleSet(t, tier.Size(1, 1, 2*len(ruleSets)), func(t *testing.T) (nodes []*runningNode) {
 		database, objects := storagetest.Database(t), storagetest.StartS3(t).URL

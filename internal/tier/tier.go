@@ -34,12 +34,13 @@ const (
 	SSO     Tier = "sso"
 	Interop Tier = "interop"
 
-	Kubernetes Tier = "kubernetes"
+	Kubernetes   Tier = "kubernetes"
+	Downsampling Tier = "downsampling"
 )
 
 var (
 	nested = []Tier{Short, Race, Normal, Unit}
-	parts  = []Tier{Model, Cluster, Load, Year, Release, Arm64, SSO, Interop, Kubernetes}
+	parts  = []Tier{Model, Cluster, Load, Year, Release, Arm64, SSO, Interop, Kubernetes, Downsampling}
 )
 
 // Current returns the tier that is running. Do not keep it in a package variable: the flags must be parsed,
