@@ -39,7 +39,9 @@ func (h *history) limitSize() {
 	first, rounding := max(int64(oldest.minT), h.sizeCutoff), float64(len(files))
 	if len(cutoffs) > 0 {
 		first = cutoffs[0]
-		if kept := files.bytesAfter(first - 1); kept+rounding < 0.8*limit {
+		// If jobs were due, the limit has waited for them, and its cutoff follows from the files that they wrote.
+		keptOfRewritten := h.listFiles().bytesAfter(cutoffs[len(cutoffs)-1] - 1)
+		if kept := max(files.bytesAfter(first-1), keptOfRewritten); kept+rounding < 0.8*limit {
 			h.t.Fatalf("a limit of %.0f bytes expired up to %d, which leaves only %.0f of %.0f bytes", limit, first, kept, live)
 		}
 	}
