@@ -161,6 +161,13 @@ func (l *link) SaveRuleCheckpoints(ctx context.Context, list []catalog.RuleCheck
 	return l.Catalog.SaveRuleCheckpoints(ctx, list)
 }
 
+func (l *link) Descriptions(ctx context.Context, prefix string, ago time.Duration) ([]catalog.Description, error) {
+	if err := l.reach(ctx, false); err != nil {
+		return nil, err
+	}
+	return l.Catalog.Descriptions(ctx, prefix, ago)
+}
+
 func (l *link) Report(ctx context.Context, name, node, text string, term time.Duration) error {
 	if err := l.reach(ctx, true); err != nil {
 		return err
