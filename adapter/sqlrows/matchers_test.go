@@ -19,14 +19,19 @@ func TestLabelConditionsUseTheIndex(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
 	h := history{rng: seed.Rand(t), rig: newRig(t, nil)}
-	for range 3 {
-		h.hide(h.tombstone())
+	write := func() {
 		points := make([]point, 200)
 		for i := range points {
 			points[i] = h.point()
 		}
 		h.write(points...)
 	}
+	for range 3 {
+		h.hide(h.tombstone())
+		write()
+	}
+	h.flush() // The deletes can hide all earlier files, and then there is no index to use.
+	write()
 	statements := []string{
 		"SELECT a.time, a.value, a.job FROM m0 a WHERE %s",
 		"SELECT count(*), count(a.value) FROM m1 b LEFT JOIN m0 a ON a.time = b.time AND a.zone = b.zone WHERE %s",
