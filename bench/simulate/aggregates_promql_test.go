@@ -93,7 +93,10 @@ func TestPromQLByAggregates(t *testing.T) {
 	first, counters := seed.For(t), prometheus.NewRegistry()
 	api, truth, compared := newPromQL(t, counters), newPromQL(t, nil), map[bool]int{}
 	histories := tier.Size[uint64](0, 2, 15)
-	seeds := []uint64{1798176715201649137} // A day of five minutes is left within a month of hours.
+	seeds := []uint64{
+		1798176715201649137, // A day of five minutes is left within a month of hours.
+		8758030027688394324, // A late staleness marker has the time of a dropped sample that has expired.
+	}
 	for i := range histories {
 		seeds = append(seeds, first+i)
 	}
@@ -274,10 +277,25 @@ func (w *asked) compact() {
 			}
 		}
 		if gone.Len() > 0 {
-			w.dropped[key] = merged(w.dropped[key], &gone)
+			w.dropped[key] = merged(notReplaced(w.dropped[key], told[key], tells[key]), &gone)
 		}
 	}
 	w.forget()
+}
+
+// notReplaced returns the dropped samples without the expired ones whose time a new bucket has taken.
+// A merge alone would keep them, even beside a later staleness marker of the same time.
+func notReplaced(dropped *series.Samples, before, after extents) *series.Samples {
+	if dropped == nil {
+		return nil
+	}
+	left := &series.Samples{}
+	for i, t := range dropped.Times {
+		if before.has(t) || !after.has(t) {
+			left.AppendRange(dropped, i, i+1)
+		}
+	}
+	return left
 }
 
 // forget removes what no bucket tells of any more, not even a hidden one: later samples of the
