@@ -304,7 +304,7 @@ fuzz:
 # For a nightly run or before a release. Each part can run alone, and must stay under an hour on 2 cores.
 # A part in LONG_TIERS runs the tests that declare its tier (see internal/tier).
 LONG_TIERS   := long-model long-downsampling long-cluster long-load long-year long-release long-arm64 long-sso long-interop long-kubernetes
-LONG_TARGETS := long-unit long-race long-fuzz $(LONG_TIERS)
+LONG_TARGETS := long-unit long-sql long-compactor long-race long-fuzz $(LONG_TIERS)
 
 .PHONY: $(LONG_TARGETS) release-tools sso-tools
 long: $(LONG_TARGETS)
@@ -321,8 +321,15 @@ long-arm64: integration-packages emulator
 
 WITHOUT_E2E = $$($(GO) list -tags '$(tags)' $(PKG) | grep -v /e2e$$)
 
-long-unit: integration-tools
-	TIER=unit $(INTEGRATIONENV) $(GOTEST) $(WITHOUT_E2E)
+# The unit tier has three parts, which divide its packages by these patterns.
+SQL_PACKAGES       := ^herringbone/(sql|adapter/sqlrows)(/|$$)
+COMPACTOR_PACKAGES := ^herringbone/(compactor|bench/simulate)(/|$$)
+
+long-sql:       SELECT := -e '$(SQL_PACKAGES)'
+long-compactor: SELECT := -e '$(COMPACTOR_PACKAGES)'
+long-unit:      SELECT := -v -e '$(SQL_PACKAGES)' -e '$(COMPACTOR_PACKAGES)'
+long-unit long-sql long-compactor: integration-tools
+	TIER=unit $(INTEGRATIONENV) $(GOTEST) $$(echo "$(WITHOUT_E2E)" | grep -E $(SELECT))
 
 long-race: integration-tools
 	TIER=normal $(RACEENV) $(GOTEST) $(WITHOUT_E2E)

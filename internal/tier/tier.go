@@ -20,7 +20,7 @@ const (
 	Short  Tier = "short"  // make test. It is the default with -short.
 	Race   Tier = "race"   // make race, at the short size. It is the default with -race -short.
 	Normal Tier = "normal" // make test-integration. CI runs all its tests, some at the short size. It is the default without -short.
-	Unit   Tier = "unit"   // make long-unit, which leaves out the end-to-end tests.
+	Unit   Tier = "unit"   // make long-unit, long-sql and long-compactor, which leave out the end-to-end tests.
 )
 
 // These are the other parts of make long. For example, make long-model runs the packages that mention tier.Model.
