@@ -162,3 +162,38 @@ func TestSQLDeleteOverHTTP(t *testing.T) {
 		})
 	}
 }
+
+// A bound that is finer than a microsecond must not be rounded onto a sample.
+func TestBoundsInNanoseconds(t *testing.T) {
+	r := newDeleteRig(t)
+	const (
+		before = "(TIMESTAMP_NS '2026-01-01 23:59:59.9999999' AT TIME ZONE 'UTC')"
+		after  = "(TIMESTAMP_NS '2026-01-02 00:00:00.0000001' AT TIME ZONE 'UTC')"
+	)
+	for where, want := range map[string]string{
+		"time > " + before:  "4",
+		"time < " + after:   "6",
+		"time <= " + before: "3",
+		"time >= " + after:  "1",
+		"time = " + after:   "0",
+		"time BETWEEN " + after + " AND '2027-01-01'": "1",
+	} {
+		for _, condition := range []string{where, strings.Replace(where, "time", "date_trunc('day', time)", 1)} {
+			if got := r.mustAsk(sql.Request{SQL: "SELECT count(*) FROM m WHERE " + condition}); len(got) != 1 || got[0] != want {
+				t.Errorf("%s: %v rows, want %s", condition, got, want)
+			}
+		}
+		_, err := r.ask(sql.Request{SQL: "EXPLAIN DELETE FROM m WHERE " + where, Writes: true})
+		if err == nil || !strings.Contains(err.Error(), "nanoseconds") {
+			t.Errorf("DELETE with %s: %v, want a refusal", where, err)
+		}
+	}
+	for _, bound := range []string{after, "TIMESTAMP_NS '2026-01-02 00:00:00.0000001'"} {
+		if _, err := r.ask(sql.Request{SQL: "DELETE FROM m WHERE time >= " + bound, Writes: true}); err == nil {
+			t.Errorf("DELETE accepts %s", bound)
+		}
+	}
+	if diff := gocmp.Diff([]string{"a|3|late", "b|2|late", "(null)|2|late"}, r.rows()); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
+	}
+}

@@ -144,7 +144,8 @@ func (d *deleter) time(n Node, op string) error {
 		if !ok || !onlyClocks(s.expr) {
 			return ErrorAt(n.Position(), "DELETE can compare time only with constants, parameters, now() and intervals")
 		}
-		v := &boundValue{expr: s.expr, keywords: keywords}
+		refusal := callNode("error", textNode("DELETE cannot compare time with a value in nanoseconds; cast it to TIMESTAMPTZ"))
+		v := &boundValue{expr: unlessNanoseconds(s.expr, refusal), keywords: keywords}
 		d.st.values = append(d.st.values, v)
 		if s.op != "COMPARE_EQUAL" {
 			d.out.bounds = append(d.out.bounds, bound{s.op, v})

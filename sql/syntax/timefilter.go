@@ -315,7 +315,7 @@ func (p *pruner) compute(v *boundValue) *boundValue {
 // Types with other conversions, such as JSON and TIMESTAMP_NS, give no limit.
 func (t *timeOperand) comparand(e Node, lower bool) Node {
 	if t.types == nil {
-		return e
+		return unlessNanoseconds(e, constantNode("NULL", nil))
 	}
 	readings := []object{tryCastNode(e, timestampTZ)}
 	for _, kind := range t.types {
@@ -327,4 +327,10 @@ func (t *timeOperand) comparand(e Node, lower bool) Node {
 	}
 	exact := ifTypeNode(e, []string{"DATE", "TIMESTAMP", "TIMESTAMP_S", "TIMESTAMP_MS", timestampTZ}, readings[0], constantNode("NULL", nil))
 	return ifTypeNode(e, []string{"VARCHAR"}, callNode(extreme, readings...), exact)
+}
+
+// unlessNanoseconds returns e, or instead if e is a TIMESTAMPTZ_NS, which AT TIME ZONE makes of a TIMESTAMP_NS. DuckDB compares
+// time with that type exactly, whereas BoundsQuery would round it to a microsecond, which can be the time of a sample.
+func unlessNanoseconds(e, instead Node) Node {
+	return ifTypeNode(e, []string{"TIMESTAMPTZ_NS"}, instead, e)
 }
