@@ -8,6 +8,8 @@ const libraries = [
   ['react', /react|scheduler|tanstack/],
 ] as const;
 
+const libraryOf = (id: string) => (id.includes('node_modules') ? libraries.find(([, has]) => has.test(id.split('node_modules/').at(-1)!))?.[0] : undefined);
+
 /** A view is called after its folder, as all of them are view.tsx; sql is a view and an editor. */
 const chunkName = (id: string | null, name: string) => {
   const [, folder, file] = /src\/(\w+)\/(\w+)\.tsx$/.exec(id ?? '') ?? [];
@@ -31,7 +33,7 @@ const licenses = (): Plugin => ({
   },
 });
 
-/** noImportCycles fails the build if our own modules import each other in a cycle. Rollup's warning ignores dynamic imports. */
+/** noImportCycles fails the build if our own modules import each other in a cycle. The bundler's warning ignores dynamic imports. */
 const noImportCycles = (): Plugin => ({
   name: 'no-import-cycles',
   generateBundle() {
@@ -50,20 +52,21 @@ const noImportCycles = (): Plugin => ({
 export default defineConfig({
   plugins: [noImportCycles(), licenses()],
   base: './',
-  esbuild: { jsx: 'automatic', legalComments: 'none' },
   build: {
     target: 'es2022',
     assetsDir: 'assets',
     assetsInlineLimit: 0,
     modulePreload: { polyfill: false },
-    rollupOptions: {
+    rolldownOptions: {
+      checks: { moduleLevelDirective: false }, // React Query's "use client" is only for servers.
       output: {
         // Names without hashes: the node answers with ETags, and a change of the
         // sources changes the same built files.
         entryFileNames: 'assets/page.js',
         chunkFileNames: (chunk) => `assets/${chunkName(chunk.facadeModuleId ?? viewOf(chunk.moduleIds), chunk.name)}.js`,
         assetFileNames: 'assets/[name][extname]',
-        manualChunks: (id) => (id.includes('node_modules') ? libraries.find(([, has]) => has.test(id.split('node_modules/').at(-1)!))?.[0] : undefined),
+        comments: false, // licenses.txt has the notices.
+        codeSplitting: { groups: [{ name: libraryOf, debugName: 'libraries' }] },
       },
     },
   },

@@ -1,1 +1,1 @@
-import{j as s}from"./react.js";import{k as i,z as r}from"./page.js";function n({at:e}){const{zone:t}=i();return s.jsx("time",{dateTime:e,children:r(Date.parse(e)/1e3,t)})}export{n as T};
+import{H as e,P as t}from"./read.js";import{p as n}from"./react.js";var r=n();function i({at:n}){let{zone:i}=t();return r.jsx(`time`,{dateTime:n,children:e(Date.parse(n)/1e3,i)})}export{i as t};

@@ -54,7 +54,7 @@ const few: CompleteStrategy = {
     const written = (o: Completion) => (isName(o) ? { ...o, apply: write(o.label) } : o);
     const typed = context.state.sliceDoc(from, context.pos);
     const dotted = from < found.from ? await names(write === labelName ? labelNames() : metricNames()) : undefined;
-    const options = dotted?.map((label) => ({ label, type: 'constant' })) ?? found.options;
+    const options: readonly Completion[] = dotted?.map((label) => ({ label, type: 'constant' })) ?? found.options;
     return { ...found, from, options: closest(options, typed, (o) => o.label, mostTogether).map(written), validFor: undefined };
   },
 };
