@@ -78,7 +78,7 @@ class Message:
     def double(self, field: int) -> float:
         return float(struct.unpack("<d", self.raw(field) or bytes(8))[0])
 
-    def each(self, field: int) -> Iterator["Message"]:
+    def each(self, field: int) -> Iterator[Message]:
         return map(Message, self.parts.get(field, []))
 
 

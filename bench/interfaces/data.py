@@ -6,13 +6,12 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache, cached_property
 from itertools import accumulate
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from harness.protobuf import double, integer, message, string
 from servers import Server
 from wire import Sample, snappy
 
-T = TypeVar("T")
 Labels = tuple[tuple[str, str], ...]
 
 DURATION_MS = 75 * 60_000
@@ -83,7 +82,7 @@ class Series:
     labels: Labels
     wave: Wave
 
-    def with_label(self, name: str, value: str) -> "Series":
+    def with_label(self, name: str, value: str) -> Series:
         return Series(self.name, tuple(sorted((*self.labels, (name, value)))), self.wave)
 
     @cached_property
@@ -111,7 +110,7 @@ def encode_exemplar(rng: random.Random, time_ms: int) -> bytes:
     return message(3, trace, double(2, rng.randrange(1000) / 1000), integer(3, time_ms))
 
 
-def batches(items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
+def batches[T](items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
     return (items[i : i + size] for i in range(0, len(items), size))
 
 

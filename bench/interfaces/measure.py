@@ -114,5 +114,5 @@ def difference(a: object, b: object) -> str:
     if isinstance(a, list | tuple) and isinstance(b, list | tuple):
         if len(a) != len(b):
             return f"{len(a)} items instead of {len(b)}"
-        return next(filter(None, map(difference, a, b)), "")
+        return next(filter(None, map(difference, a, b, strict=False)), "")
     return f"{a!r:.100} instead of {b!r:.100}"

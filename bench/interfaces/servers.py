@@ -94,7 +94,7 @@ class Prometheus(Server):
             "--enable-feature=exemplar-storage",
         ]
 
-    def on_blocks(self) -> "Prometheus":
+    def on_blocks(self) -> Prometheus:
         """Returns a second server that has the same samples in a block, and an empty head."""
         snapshot = json.loads(self.post("/api/v1/admin/tsdb/snapshot"))["data"]["name"]
         other = Prometheus(self.binary, self.directory / "blocks" / "data")

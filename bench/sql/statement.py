@@ -26,7 +26,7 @@ class Statement:
     def uses_promql(self) -> bool:
         return "promql(" in self.sql
 
-    def new_form(self, feature: str, sql: str) -> "Statement":
+    def new_form(self, feature: str, sql: str) -> Statement:
         """Returns a row in which Herringbone uses a newer feature, and the other engines keep their statement."""
         return dataclasses.replace(self, name=f"{self.name}/{feature}", herringbone=sql, replaces=self.name)
 
