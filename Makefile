@@ -60,7 +60,7 @@ TESTENV        := HERRINGBONE_TAGS='$(tags)' HERRINGBONE_LDFLAGS='-s $(FAST_LINK
 INTEGRATIONENV := $(TESTENV) HERRINGBONE_INTEGRATION=1 HERRINGBONE_LDFLAGS='$(STATIC_LDFLAGS)' HERRINGBONE_VERSITYGW=$(VERSITYGW) \
 	HERRINGBONE_FAKE_GCS=$(FAKE_GCS) HERRINGBONE_AZURITE=$(AZURITE) HERRINGBONE_HELM=$(HELM)
 
-GOLANGCI_VERSION := v2.12.2
+GOLANGCI_VERSION := v2.16.0
 GOLANGCI         := $(CACHE)/golangci-lint-$(GOLANGCI_VERSION)
 
 # Virtual environments: one for make bench-sql, and a small one with ruff and mypy, which check the benchmarks in Python.
@@ -231,7 +231,7 @@ emulator:
 INTEROP_REQUIREMENTS := adapter/e2e/testdata/interop/requirements.txt
 INTEROP_PYTHON       := $(CACHE)/interop-python
 JDBC                 ?= /usr/share/java/postgresql.jar
-FLIGHT_JDBC_VERSION  := 18.2.0
+FLIGHT_JDBC_VERSION  := 19.0.0
 FLIGHT_JDBC          := $(CACHE)/flight-sql-jdbc-driver-$(FLIGHT_JDBC_VERSION).jar
 INTEROP_NODE         := $(CACHE)/interop-node/node_modules
 

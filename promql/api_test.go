@@ -414,12 +414,11 @@ func TestFeatures(t *testing.T) {
 		category, name string
 		expr           string // "": the parser takes the same expressions without it.
 	}{
-		"promql-binop-fill-modifiers":     {"promql", "fill_left", "up + fill_left(0) up"},
-		"promql-delayed-name-removal":     {"promql", "delayed_name_removal", ""},
-		"promql-experimental-functions":   {"promql_functions", "mad_over_time", "mad_over_time(up[1m])"},
-		"promql-extended-range-selectors": {"promql", "anchored", "increase(up[1m] anchored)"},
-		"type-and-unit-labels":            {"promql", "type_and_unit_labels", ""},
-		"use-start-timestamps":            {"promql", "use_start_timestamps", ""},
+		"promql-binop-fill-modifiers":   {"promql", "fill_left", "up + fill_left(0) up"},
+		"promql-delayed-name-removal":   {"promql", "delayed_name_removal", ""},
+		"promql-experimental-functions": {"promql_functions", "mad_over_time", "mad_over_time(up[1m])"},
+		"type-and-unit-labels":          {"promql", "type_and_unit_labels", ""},
+		"use-start-timestamps":          {"promql", "use_start_timestamps", ""},
 	}
 	for _, on := range append(slices.Clone(knownFeatures), "") {
 		a := testAPI(t, filled(t), func(o *Options) {
@@ -449,6 +448,24 @@ func TestFeatures(t *testing.T) {
 			}
 			if w := get(a.Handler(), "/api/v1/query?time=60&query="+url.QueryEscape(tt.expr)); w.Code != want {
 				t.Errorf("with %q, %s: %d %s", on, tt.expr, w.Code, w.Body)
+			}
+		}
+	}
+}
+
+// Only one of the two evaluators could follow a header that differs from the node's setting.
+func TestStartTimestampsHeader(t *testing.T) {
+	for _, features := range [][]string{nil, {"use-start-timestamps"}} {
+		a := testAPI(t, filled(t), func(o *Options) { o.Features = features })
+		for _, asked := range []bool{false, true} {
+			for _, target := range []string{"/api/v1/query?time=60", "/api/v1/query_range?start=0&end=60&step=15"} {
+				w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, target+"&query=rate(up[1m])", nil)
+				r.Header.Set("X-Prometheus-Use-Start-Timestamps", fmt.Sprint(asked))
+				a.Handler().ServeHTTP(w, r)
+				refused := w.Code == http.StatusBadRequest && strings.Contains(w.Body.String(), "use-start-timestamps")
+				if agrees := asked == (features != nil); agrees && w.Code != http.StatusOK || !agrees && !refused {
+					t.Errorf("features %v, header %t, %s: %d %s", features, asked, target, w.Code, w.Body)
+				}
 			}
 		}
 	}

@@ -29,7 +29,7 @@ func TestCountNodes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := parser.NewParser(promqltest.TestParserOpts)
+	p := (&Options{Features: knownFeatures}).parser()
 	sum, more := 0, 0
 	for _, text := range list {
 		expr, err := p.ParseExpr(text)

@@ -3,6 +3,7 @@ package promql
 import (
 	"bytes"
 	"encoding/json"
+	"strings"
 	"testing"
 
 	"github.com/prometheus/common/model"
@@ -17,6 +18,7 @@ func TestMetadataIsEncodedAsItsMap(t *testing.T) {
 	rng := seed.Rand(t)
 	texts := []string{"", "a", "b", "ö", "<b>&", "\"\\\n\x00", "\u2028", "\xff"}
 	text := func() string { return texts[rng.IntN(len(texts))] }
+	unescaped := strings.NewReplacer(`\ufffd`, "\ufffd") // Encoders may write the replacement for invalid UTF-8 either way.
 	for range 100 {
 		var all []series.Metadata
 		want, perMetric := map[string][]metadata.Metadata{}, rng.IntN(3)
@@ -31,7 +33,7 @@ func TestMetadataIsEncodedAsItsMap(t *testing.T) {
 		if err := writeResponse(&got, &apiv1.Response{Status: "success", Data: byMetric(all, -1, perMetric)}); err != nil {
 			t.Fatal(err)
 		}
-		if encoded, err := json.Marshal(apiv1.Response{Status: "success", Data: want}); err != nil || !bytes.Equal(got.Bytes(), encoded) {
+		if encoded, err := json.Marshal(apiv1.Response{Status: "success", Data: want}); err != nil || unescaped.Replace(got.String()) != string(encoded) {
 			t.Fatalf("got %s\nwant %s: %v", &got, encoded, err)
 		}
 		if limit := rng.IntN(4); len(byMetric(all, limit, 0)) != min(limit, len(want)) {

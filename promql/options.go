@@ -184,10 +184,8 @@ func (o *Options) origins() (*regexp.Regexp, error) {
 
 func (o *Options) parser() parser.Parser {
 	return parser.NewParser(parser.Options{
-		EnableExperimentalFunctions:  o.has("promql-experimental-functions"),
-		ExperimentalDurationExpr:     true,
-		EnableExtendedRangeSelectors: o.has("promql-extended-range-selectors"),
-		EnableBinopFillModifiers:     o.has("promql-binop-fill-modifiers"),
+		EnableExperimentalFunctions: o.has("promql-experimental-functions"),
+		EnableBinopFillModifiers:    o.has("promql-binop-fill-modifiers"),
 	})
 }
 
@@ -239,7 +237,6 @@ var knownFeatures = []string{
 	"promql-binop-fill-modifiers",
 	"promql-delayed-name-removal",
 	"promql-experimental-functions",
-	"promql-extended-range-selectors",
 	"type-and-unit-labels",
 	"use-start-timestamps",
 }
@@ -253,12 +250,13 @@ var permanentFeatures = []string{
 	"native-histograms",
 	"ooo-native-histograms",
 	"promql-duration-expr",
+	"promql-extended-range-selectors",
 	"promql-per-step-stats",
 	"st-storage",
 }
 
 // foreignFeatures are Prometheus' other names: for scraping, its rule manager, its TSDB, the
-// search API and its page, none of which is here.
+// search API, its page, query costs and unquoted names, none of which is here.
 var foreignFeatures = []string{
 	"auto-reload-config",
 	"concurrent-rule-eval",
@@ -269,6 +267,8 @@ var foreignFeatures = []string{
 	"memory-snapshot-on-shutdown",
 	"old-ui",
 	"openmetrics2",
+	"promql-unquoted-utf8-names",
+	"query-cost",
 	"search-api",
 	"st-synthesis",
 	"use-uncached-io",

@@ -31,13 +31,13 @@ import (
 func (a *API) upstream(registry features.Collector) *apiv1.API {
 	const (
 		searchOff, searchLimit = false, 0
-		agent                  = false
+		agent, costOff         = false, false
 		writeOff, otlpOff      = false, false
 	)
 	return apiv1.NewAPI(
 		upstreamEngine{a.engine},
 		a.queryable,
-		nil, nil,
+		nil,
 		queryable.NewExemplars(a.opts.Exemplars),
 		noScrapePools, noTargets, noAlertmanagers,
 		emptyConfig,
@@ -60,7 +60,6 @@ func (a *API) upstream(registry features.Collector) *apiv1.API {
 		nil,
 		writeOff, nil,
 		otlpOff, false, false,
-		false,
 		a.opts.LookbackDelta,
 		a.opts.has("type-and-unit-labels"),
 		false,
@@ -68,6 +67,7 @@ func (a *API) upstream(registry features.Collector) *apiv1.API {
 		registry,
 		apiv1.OpenAPIOptions{IncludePaths: []string{"none"}}, // See serveOpenAPI.
 		a.parser,
+		costOff, a.opts.Timeout,
 	)
 }
 

@@ -216,7 +216,9 @@ func (s deltaSum) plus(delta deltaSum) deltaSum {
 		}
 		h = h.Compact(0)
 		for !h.UsesCustomBuckets() && h.Schema > histogram.ExponentialSchemaMin && max(len(h.PositiveBuckets), len(h.NegativeBuckets)) > maxDeltaBuckets {
-			h = h.CopyToSchema(h.Schema - 1)
+			if h, err = h.CopyToSchema(h.Schema - 1); err != nil {
+				return delta
+			}
 		}
 		delta.histogram = h
 	}

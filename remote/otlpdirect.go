@@ -3,6 +3,7 @@ package remote
 import (
 	"encoding/hex"
 	"math"
+	"slices"
 	"unicode/utf8"
 
 	"github.com/prometheus/prometheus/model/exemplar"
@@ -162,6 +163,9 @@ func (c *otlpConversion) addHistogram(p pmetric.HistogramDataPoint) error {
 		if i < bounded {
 			bound = bounds.At(i)
 			cumulative += counts.At(i)
+			if math.IsInf(bound, 1) { // The last bucket has this bound.
+				continue
+			}
 		} else {
 			cumulative = p.Count()
 		}
@@ -206,11 +210,15 @@ func (c *otlpConversion) addDirectSeries(p *directPoint, s *directSeries) error 
 	if ok, err := c.addSample(c.next, key, v, int64(p.time)/1e6); !ok {
 		return err
 	}
+	first := len(c.decoder.batch.Exemplars)
 	for i := s.exemplarsFrom; i < s.exemplarsTo; i++ {
 		if err := c.addExemplar(p.exemplars.At(i)); err != nil {
 			return err
 		}
 	}
+	slices.SortFunc(c.decoder.batch.Exemplars[first:], func(a, b series.Exemplar) int {
+		return exemplar.Compare(exemplar.Exemplar{Ts: a.T, Value: a.V, Labels: a.Labels}, exemplar.Exemplar{Ts: b.T, Value: b.V, Labels: b.Labels})
+	})
 	c.decoder.close(key)
 	return nil
 }
@@ -231,13 +239,20 @@ func (c *otlpConversion) addExemplar(e pmetric.Exemplar) error {
 		d.scratch = hex.AppendEncode(d.scratch[:0], id[:])
 		ls.add([]byte("span_id"), d.scratch)
 	}
+	repeatsID := func(name string) bool {
+		return name == "trace_id" && !e.TraceID().IsEmpty() || name == "span_id" && !e.SpanID().IsEmpty()
+	}
 	runes := ls.size // The IDs are ASCII.
 	for name, v := range e.FilteredAttributes().All() {
-		runes += utf8.RuneCountInString(name) + utf8.RuneCountInString(v.AsString())
+		if !repeatsID(name) {
+			runes += utf8.RuneCountInString(name) + utf8.RuneCountInString(v.AsString())
+		}
 	}
 	if runes <= exemplar.ExemplarMaxLabelSetLength {
 		for name, v := range e.FilteredAttributes().All() {
-			ls.add([]byte(name), []byte(v.AsString()))
+			if !repeatsID(name) {
+				ls.add([]byte(name), []byte(v.AsString()))
+			}
 		}
 	}
 	d.exemplar(series.Exemplar{T: e.Timestamp().AsTime().UnixMilli(), V: exemplarValue(e)}, ls)

@@ -135,7 +135,7 @@ func (f *metricFilter) filter() {
 		f.checkTemporality(m.Histogram())
 		m.Histogram().DataPoints().RemoveIf(func(p pmetric.HistogramDataPoint) bool {
 			f.filterExemplars(p.Exemplars())
-			return !f.keep(p.Timestamp(), p.Attributes(), f.histogramSamples(p.ExplicitBounds().Len(), p.BucketCounts().Len(), p.HasSum()))
+			return !f.keep(p.Timestamp(), p.Attributes(), f.histogramSamples(min(p.ExplicitBounds().Len(), p.BucketCounts().Len()), p.ExplicitBounds().At, p.HasSum()))
 		})
 	case pmetric.MetricTypeExponentialHistogram:
 		f.checkTemporality(m.ExponentialHistogram())
@@ -177,15 +177,20 @@ func (f *metricFilter) plainSamples(m *plainMetric, p *plainPoint) int {
 	if !m.isHistogram {
 		return 1
 	}
-	return f.histogramSamples(p.bounds.len()/8, p.counts.len()/8, p.hasValue)
+	return f.histogramSamples(min(p.bounds.len(), p.counts.len())/8, func(i int) float64 { return m.bound(p, i) }, p.hasValue)
 }
 
-// histogramSamples is the number of samples that the converter makes of a data point whose lists have these lengths.
-func (f *metricFilter) histogramSamples(bounds, counts int, hasSum bool) int {
+// histogramSamples is the number of samples that the converter makes of a data point with so many buckets that have a bound.
+func (f *metricFilter) histogramSamples(bounded int, bound func(int) float64, hasSum bool) int {
 	if f.settings.ConvertHistogramsToNHCB {
 		return 1
 	}
-	n := 2 + min(bounds, counts) // With _count and the +Inf bucket.
+	n := 2 // For _count and the +Inf bucket, which an explicit bound does not repeat.
+	for i := range bounded {
+		if !math.IsInf(bound(i), 1) {
+			n++
+		}
+	}
 	if hasSum {
 		n++
 	}

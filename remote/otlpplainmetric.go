@@ -114,7 +114,12 @@ func (m *plainMetric) restoreHistogram(p *plainPoint, to pmetric.HistogramDataPo
 	}
 	bounds.FromRaw(nil)
 	bounds.EnsureCapacity(p.bounds.len() / 8)
-	for i := p.bounds.from; i < p.bounds.to; i += 8 {
-		bounds.Append(math.Float64frombits(binary.LittleEndian.Uint64(m.data[i:])))
+	for i := range p.bounds.len() / 8 {
+		bounds.Append(m.bound(p, i))
 	}
+}
+
+// bound returns an explicit bound of a histogram.
+func (m *plainMetric) bound(p *plainPoint, i int) float64 {
+	return math.Float64frombits(binary.LittleEndian.Uint64(m.data[int(p.bounds.from)+8*i:]))
 }

@@ -224,7 +224,7 @@ func (m *Manager) SetFiles(groups []*Group) (changed bool) {
 
 // storedParser accepts everything that any node may have stored. A feature that is disabled here fails at evaluation.
 var storedParser = uncompiledParser{parser.NewParser(parser.Options{
-	EnableExperimentalFunctions: true, ExperimentalDurationExpr: true, EnableExtendedRangeSelectors: true, EnableBinopFillModifiers: true,
+	EnableExperimentalFunctions: true, EnableBinopFillModifiers: true,
 })}
 
 // refresh updates the view. If the catalog cannot be read, the view has the stored groups that were known before.

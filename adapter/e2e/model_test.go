@@ -35,7 +35,7 @@ type modelSeries struct {
 func newModel() *model {
 	return &model{series: map[string]*modelSeries{}, engine: promql.NewEngine(promql.EngineOpts{
 		MaxSamples: 50_000_000, Timeout: time.Minute, LookbackDelta: 5 * time.Minute, EnableAtModifier: true, EnableNegativeOffset: true,
-		Logger: slog.New(slog.DiscardHandler), Parser: parser.NewParser(parser.Options{ExperimentalDurationExpr: true}),
+		Logger: slog.New(slog.DiscardHandler), Parser: parser.NewParser(parser.Options{}),
 		NoStepSubqueryIntervalFn: func(int64) int64 { return time.Minute.Milliseconds() },
 	})}
 }

@@ -46,7 +46,7 @@ func pageDependencies(t *testing.T) {
 	integrationtest.Needs(t, "Node.js and Chromium")
 	for _, tool := range []string{"node", "npm", "chromium"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			t.Fatalf("the tests of the page need Node.js 18 or newer, npm and Chromium (on Debian: apt-get install nodejs npm chromium): %v", err)
+			t.Fatalf("the tests of the page need Node.js 26 or newer, npm and Chromium (on Debian: apt-get install nodejs npm chromium): %v", err)
 		}
 	}
 	pageInstall.Lock()

@@ -14,6 +14,7 @@ import (
 
 // sender is a real Prometheus that scrapes and remote-writes to a node.
 type sender struct {
+	protocol protocol
 	*server
 	config  string // File.
 	remote  string // The part of the configuration that never changes.
@@ -72,7 +73,7 @@ func newSender(t *testing.T, n *runningNode, v protocol) *sender {
 	if v == protocolTwo {
 		features += ",metadata-wal-records,st-storage"
 	}
-	s := &sender{nhcb: v == protocolTwo}
+	s := &sender{protocol: v, nhcb: v == protocolTwo}
 	s.server, s.config = newPrometheus(t, "prometheus", senderGlobal, "--enable-feature="+features)
 	s.targets = []string{s.address, n.address, newExporter(t).address}
 	s.remote = fmt.Sprintf(`
@@ -194,7 +195,11 @@ func (s *sender) pause() {
 		}
 		return nil
 	})
-	for _, kind := range []string{"samples", "histograms", "exemplars", "metadata"} {
+	kinds := []string{"samples", "histograms", "exemplars"}
+	if s.protocol == protocolOne { // In 2.0, metadata is part of a series.
+		kinds = append(kinds, "metadata")
+	}
+	for _, kind := range kinds {
 		name := "prometheus_remote_storage_" + kind + "_failed_total"
 		if v, err := s.metricValue(name); err != nil || v > 0 {
 			s.t.Errorf("%s is %v (%v)", name, v, err)

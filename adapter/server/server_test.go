@@ -388,6 +388,7 @@ func inTime(t *testing.T, h http.HandlerFunc, f func(*testing.T, *http.Client)) 
 				client.CloseIdleConnections()
 				_ = s.Close()
 				<-ended
+				time.Sleep(time.Second) // In the bubble's time: net/http lingers before it closes a connection with an unread body.
 			})
 		})
 	}

@@ -88,7 +88,7 @@ func TestParquetTables(t *testing.T) {
 		"list":          {fields: []arrow.Field{at, v, field("l", arrow.ListOf(str))}, rows: one + `"v":1}`, says: "--ignore-column"},
 		"empty list":    {fields: []arrow.Field{at, v, field("__labels__", arrow.ListOf(arrow.Null))}, rows: one + `"v":1,"__labels__":[]}`, want: `{__name__="v"}:[1000] [1]`},
 		"duration": {fields: []arrow.Field{field("time", arrow.PrimitiveTypes.Int64), field("at", arrow.FixedWidthTypes.Timestamp_ms), v},
-			rows: `{"time":150000000,"at":"2026-01-01 00:00:00","v":1}`, says: "--time-column"},
+			rows: `{"time":150000000,"at":"2026-01-01 00:00:00Z","v":1}`, says: "--time-column"},
 		"not a time": {fields: []arrow.Field{field("time", float), v}, rows: `{"time":1e300,"v":1}`, rejected: 1, says: "not a time"},
 	} {
 		file, m := filepath.Join(t.TempDir(), tt.dir, "a.parquet"), &seriestest.Memory{}

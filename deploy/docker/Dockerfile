@@ -1,6 +1,6 @@
 # Build from the repository root:
 #   docker build -f deploy/docker/Dockerfile -t herringbone .
-FROM golang:1.26-trixie AS build
+FROM golang:1.27-trixie AS build
 # The image turns off Go's download of the patch release that go.mod names, and a cached image can have an older one.
 ENV GOTOOLCHAIN=auto
 WORKDIR /src

@@ -7,6 +7,7 @@ import (
 	"sort"
 	"strconv"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	prom "github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
@@ -107,7 +108,15 @@ type grouping struct {
 }
 
 func newGrouping(n *parser.AggregateExpr) *grouping {
-	return &grouping{names: slices.Sorted(slices.Values(n.Grouping)), without: n.Without, builder: labels.NewBuilder(labels.EmptyLabels())}
+	return &grouping{names: sortedNames(n.Grouping, n.Without), without: n.Without, builder: labels.NewBuilder(labels.EmptyLabels())}
+}
+
+// sortedNames returns the labels of a clause such as by or on. One that excludes labels also excludes the name, type and unit.
+func sortedNames(names []string, excluded bool) []string {
+	if excluded {
+		names = slices.Concat(names, []string{model.MetricNameLabel, model.MetricTypeLabel, model.MetricUnitLabel})
+	}
+	return slices.Sorted(slices.Values(names))
 }
 
 // key is equal for series of one group.
@@ -128,7 +137,6 @@ func (g *grouping) labels(metric labels.Labels) labels.Labels {
 	case g.without:
 		g.builder.Reset(metric)
 		g.builder.Del(g.names...)
-		g.builder.Del(labels.MetricName)
 		return g.builder.Labels()
 	case len(g.names) > 0:
 		// Builder.Keep would list and sort all other labels, of which a service mesh has dozens.
@@ -590,5 +598,5 @@ func (r *ranking) Quantile(q float64) float64 {
 	lower := math.Max(0, math.Floor(rank))
 	upper := math.Min(last, lower+1)
 	weight := rank - math.Floor(rank)
-	return r.Items[int(lower)].Value*(1-weight) + r.Items[int(upper)].Value*weight
+	return interpolate(r.Items[int(lower)].Value, r.Items[int(upper)].Value, weight)
 }

@@ -126,11 +126,7 @@ func (s *side) byKey() map[string][]int {
 // matchingKey returns what gives the key of a series.
 func matchingKey(m *parser.VectorMatching) func(labels.Labels) string {
 	var buffer []byte
-	names := slices.Clone(m.MatchingLabels)
-	if !m.On {
-		names = append(names, labels.MetricName)
-	}
-	slices.Sort(names)
+	names := sortedNames(m.MatchingLabels, !m.On)
 	return func(ls labels.Labels) string {
 		if m.On {
 			buffer = ls.BytesWithLabels(buffer, names...)

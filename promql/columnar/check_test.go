@@ -11,7 +11,7 @@ import (
 
 func TestCheck(t *testing.T) {
 	p := parser.NewParser(parser.Options{
-		EnableExperimentalFunctions: true, ExperimentalDurationExpr: true, EnableExtendedRangeSelectors: true, EnableBinopFillModifiers: true,
+		EnableExperimentalFunctions: true, EnableBinopFillModifiers: true,
 	})
 	for text, why := range map[string]string{
 		`up`:                                  "",

@@ -62,7 +62,7 @@ func engineOptions(maxSamples int, late bool) prom.EngineOpts {
 		NoStepSubqueryIntervalFn: func(int64) int64 { return time.Minute.Milliseconds() },
 		EnableAtModifier:         true, EnableNegativeOffset: true,
 		Parser: parser.NewParser(parser.Options{
-			EnableExperimentalFunctions: true, ExperimentalDurationExpr: true, EnableExtendedRangeSelectors: true, EnableBinopFillModifiers: true,
+			EnableExperimentalFunctions: true, EnableBinopFillModifiers: true,
 		}),
 	}
 }

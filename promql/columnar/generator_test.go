@@ -45,7 +45,7 @@ func (g *generator) samples() *seriestest.Memory {
 		for i := range n {
 			ls := labels.FromStrings("__name__", metric, "a", fmt.Sprint(i%3), "b", fmt.Sprint(i))
 			if g.IntN(30) == 0 {
-				ls = labels.FromStrings("__name__", metric, "__type__", "gauge", "a", fmt.Sprint(i%3), "b", fmt.Sprint(i))
+				ls = labels.FromStrings("__name__", metric, "__type__", "gauge", "__unit__", "bytes", "a", fmt.Sprint(i%3), "b", fmt.Sprint(i))
 			}
 			g.series(m, ls, 1)
 		}

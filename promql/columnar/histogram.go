@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	prom "github.com/prometheus/prometheus/promql"
@@ -54,10 +53,7 @@ func histogramTotal(total func(count, sum float64) float64) func(*Evaluator, *pa
 			if err := f.applyTo(&r); err != nil {
 				return err
 			}
-			r.DropName = true
-			if !e.Options.LateNames { // Unlike other functions, these keep the type and the unit.
-				r.Metric = r.Metric.DropReserved(func(name string) bool { return name == model.MetricNameLabel })
-			}
+			r.Metric, r.DropName = e.Unnamed(r.Metric), true
 			if err := unique.Add(r.Metric); err != nil {
 				return err
 			}
@@ -170,7 +166,7 @@ func histograms(e *Evaluator, arg parser.Expr, rows *Rows, native Sink) ([]*clas
 		}
 		text := r.Metric.Get(labels.BucketLabel)
 		bound, err := strconv.ParseFloat(text, 64)
-		if err != nil {
+		if err != nil || math.IsNaN(bound) {
 			name := ""
 			if e.Options.LateNames {
 				name = r.Metric.Get(labels.MetricName)

@@ -240,7 +240,7 @@ func (s *sortedWindow) compute(w *Windows, _ labels.Labels, values []float64) er
 		}
 		rank := s.quantiles[w.focus.first+i] * float64(len(s.sorted)-1)
 		weight := rank - math.Floor(rank)
-		values[i] = s.sorted[int(rank)]*(1-weight) + s.sorted[min(int(rank)+1, len(s.sorted)-1)]*weight
+		values[i] = interpolate(s.sorted[int(rank)], s.sorted[min(int(rank)+1, len(s.sorted)-1)], weight)
 	}
 	return nil
 }

@@ -52,6 +52,14 @@ func quantileOf(q float64, values []float64) float64 {
 	if larger := values[at+1:]; len(larger) > 0 {
 		upper = slices.Min(larger)
 	}
+	return interpolate(lower, upper, weight)
+}
+
+// interpolate returns a quantile between two neighbouring values. At an exact rank it ignores upper, which may be infinite.
+func interpolate(lower, upper, weight float64) float64 {
+	if weight == 0 {
+		return lower
+	}
 	return lower*(1-weight) + upper*weight
 }
 

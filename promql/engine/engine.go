@@ -80,6 +80,14 @@ func (e *Engine) lookback(opts prom.QueryOpts) time.Duration {
 	return e.options.LookbackDelta
 }
 
+var errOverriddenStarts = errors.New("the header X-Prometheus-Use-Start-Timestamps must agree with the feature use-start-timestamps in query.features")
+
+// overridesStarts reports whether a request asks for another use of start timestamps than the node's. Only the Prometheus engine would
+// follow it, and not the columnar engine, the results cache or the choice of aggregates.
+func (e *Engine) overridesStarts(opts prom.QueryOpts) bool {
+	return opts != nil && opts.UseStartTimestamps() != nil && *opts.UseStartTimestamps() != e.options.UseStarts
+}
+
 // substituted prepares a Queryable of ours for one query's substitutions; others
 // have none.
 func (e *Engine) substituted(q storage.Queryable) (storage.Queryable, *queryable.Substitutions) {
@@ -266,6 +274,9 @@ func (e configured) NewRangeQuery(ctx context.Context, q storage.Queryable, opts
 }
 
 func (e configured) newQuery(q storage.Queryable, opts prom.QueryOpts, asWritten prepare) (*query, error) {
+	if e.overridesStarts(opts) {
+		return nil, errOverriddenStarts
+	}
 	prepare := func(q storage.Queryable) (prom.Query, error) {
 		prepared, err := asWritten(q)
 		if err == nil {

@@ -30,7 +30,7 @@ var classifiedFunctions = map[functionClass]string{
 		absent scalar vector histogram_fraction sort_by_label sort_by_label_desc ts_of_max_over_time ts_of_min_over_time count_values`,
 	{columnar: true}: `start end range step limitk limit_ratio`,
 	// Their steps are independent, but the cache stores only results of the columnar engine.
-	{cached: true}: `double_exponential_smoothing histogram_quantiles histogram_stddev histogram_stdvar max_of min_of start_timestamp`,
+	{cached: true}: `double_exponential_smoothing histogram_quantiles histogram_stddev histogram_stdvar integral max_of min_of start_timestamp`,
 	{}:             `info`,
 }
 

@@ -117,7 +117,7 @@ func (c *testCluster) runWith(ctx context.Context, o QueryOptions, r rangeQuery)
 	}
 	defer admitted.End(nil)
 	c.last = admitted
-	q, err := c.coordinator.With(o).NewRangeQuery(ctx, c.source, prom.NewPrometheusQueryOpts(false, r.lookback), r.expr, r.start, r.end, r.step)
+	q, err := c.coordinator.With(o).NewRangeQuery(ctx, c.source, prom.NewPrometheusQueryOpts(false, r.lookback, nil), r.expr, r.start, r.end, r.step)
 	if err != nil {
 		return "error: " + err.Error()
 	}

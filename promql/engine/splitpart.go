@@ -132,7 +132,7 @@ func (e *Engine) EvaluatePart(ctx context.Context, admitter limits.Admitter, sou
 	if r.Explain {
 		x = &Explanation{}
 	}
-	prepared, err := e.prometheus.NewRangeQuery(ctx, source, prom.NewPrometheusQueryOpts(false, r.Lookback), r.Expr, time.UnixMilli(r.Start).UTC(), time.UnixMilli(r.End).UTC(), r.Step)
+	prepared, err := e.prometheus.NewRangeQuery(ctx, source, prom.NewPrometheusQueryOpts(false, r.Lookback, nil), r.Expr, time.UnixMilli(r.Start).UTC(), time.UnixMilli(r.End).UTC(), r.Step)
 	if err != nil {
 		return series.Errorf(series.ErrInvalid, "%w", err)
 	}

@@ -64,7 +64,7 @@ func Options() prom.EngineOpts {
 func Run(t *testing.T, open func(testing.TB) []Store, newEngines ...func(prom.EngineOpts) prom.QueryEngine) {
 	none, all := Options(), Options()
 	none.EnableDelayedNameRemoval, none.UseStartTimestamps = false, false
-	none.Parser = parser.NewParser(parser.Options{ExperimentalDurationExpr: true})
+	none.Parser = parser.NewParser(parser.Options{})
 	all.EnableTypeAndUnitLabels = true
 	j := &judge{t: t}
 	names := []string{"features of the tests", "no feature", "all features"}

@@ -420,12 +420,14 @@ func (j *joiner) release() {
 const splitAt = MaxBody / 4
 
 func writeBatch(w *ipc.Writer, b arrow.RecordBatch) error {
-	rows := b.NumRows()
-	each := rows
-	size := BatchBytes(b)
-	if size > splitAt {
-		each = max(1, rows*splitAt/size)
+	rows, size := b.NumRows(), BatchBytes(b)
+	if rows == 0 {
+		return nil
 	}
+	if size <= splitAt {
+		return w.Write(b)
+	}
+	each := max(1, rows*splitAt/size)
 	for from := int64(0); from < rows; from += each {
 		if err := writePart(w, b, from, min(from+each, rows)); err != nil {
 			return err
@@ -442,11 +444,19 @@ var errLargeRow = &Error{
 }
 
 // writePart writes the rows from … to-1 of b, in halves where they are too large
-// together.
+// together. It measures them first, because a writer cannot continue after an error.
 func writePart(w *ipc.Writer, b arrow.RecordBatch, from, to int64) error {
 	part := b.NewSlice(from, to)
-	err := w.Write(part)
-	part.Release()
+	defer part.Release()
+	payload, err := ipc.GetRecordBatchPayload(part)
+	if err != nil {
+		return fmt.Errorf("encode rows: %w", err)
+	}
+	err = checkBodySize(payload)
+	payload.Release()
+	if err == nil {
+		return w.Write(part)
+	}
 	if to-from < 2 || !errors.Is(err, errLargeRow) {
 		return err
 	}
@@ -455,6 +465,18 @@ func writePart(w *ipc.Writer, b arrow.RecordBatch, from, to int64) error {
 		return err
 	}
 	return writePart(w, b, half, to)
+}
+
+// checkBodySize returns errLargeRow if p is too large for the parent.
+func checkBodySize(p ipc.Payload) error {
+	var size counter
+	if err := p.SerializeBody(&size); err != nil {
+		return fmt.Errorf("measure rows: %w", err)
+	}
+	if size > MaxBody {
+		return errLargeRow
+	}
+	return nil
 }
 
 // outgoing sends Arrow messages to the parent. It implements ipc.PayloadWriter.
@@ -474,12 +496,8 @@ func (outgoing) Close() error { return nil }
 // WritePayload implements ipc.PayloadWriter. It writes nothing of what is too large
 // for the parent.
 func (o outgoing) WritePayload(p ipc.Payload) error {
-	var size counter
-	if err := p.SerializeBody(&size); err != nil {
-		return fmt.Errorf("measure rows: %w", err)
-	}
-	if size > MaxBody {
-		return errLargeRow
+	if err := checkBodySize(p); err != nil {
+		return err
 	}
 	meta := p.Meta()
 	defer meta.Release()

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v7"
 
 	"herringbone/internal/work"
 	"herringbone/storage/bucket"

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v7"
 
 	"herringbone/internal/work"
 	"herringbone/storage/manifest"
