@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -76,6 +77,7 @@ func OpenParquet(ctx context.Context, name string, o table.Options) (_ *ParquetF
 	if err != nil {
 		return nil, err
 	}
+	useReadableTypes(r.Manifest.Fields)
 	p.open = func(field int) (func(int64) error, error) { return p.openColumn(ctx, r, field) }
 	schema, err := r.Schema()
 	if err != nil {
@@ -209,7 +211,7 @@ func columnType(t arrow.DataType) table.Type {
 		}
 	}
 	switch id := t.ID(); {
-	case arrow.IsInteger(id) || arrow.IsFloating(id) || arrow.IsDecimal(id):
+	case arrow.IsInteger(id) || arrow.IsFloating(id) || arrow.IsDecimal(id) || id == arrow.DURATION:
 		return table.Numeric
 	case arrow.IsNested(id):
 		return table.Nested
@@ -324,6 +326,10 @@ func text(a arrow.Array, row int) string {
 		return string(a.Value(row))
 	case *array.Dictionary:
 		return text(a.Dictionary(), a.GetValueIndex(row))
+	case *array.Timestamp: // It may become a label value, so its format must not change with Arrow's.
+		if toTime, err := a.DataType().(*arrow.TimestampType).GetToTimeFunc(); err == nil {
+			return toTime(a.Value(row)).Format(time.RFC3339Nano)
+		}
 	}
 	return a.ValueStr(row)
 }

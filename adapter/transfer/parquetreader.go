@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -57,6 +58,8 @@ func init() { // The registry has no lock, so it cannot be changed later.
 func openVerified(ctx context.Context, f *os.File) (*file.Reader, error) {
 	properties := parquet.NewReaderProperties(memory.DefaultAllocator)
 	properties.BufferedStreamEnabled = true // Otherwise a whole row group is read at once.
+	// DuckDB writes pages above Arrow's default limits.
+	properties.MaxCompressedPageSize, properties.MaxUncompressedPageSize = math.MaxInt32, math.MaxInt32
 	open := func(footer *metadata.FileMetaData) (_ *file.Reader, err error) {
 		defer recoverUnreadable(&err)
 		return file.NewParquetReader(f, file.WithReadProps(properties), file.WithMetadata(footer))
@@ -115,6 +118,19 @@ func verifyPages(f io.ReaderAt, chunk *metadata.ColumnChunkMetaData, r *bufio.Re
 	const slack = 100 // Old Java writers left the header of the dictionary page out of the size.
 	r.Reset(io.NewSectionReader(f, start, chunk.TotalCompressedSize()+slack))
 	return foreign.VerifyPages(r, chunk.NumValues())
+}
+
+// useReadableTypes replaces the types that Arrow restores from a file's metadata, but cannot always read.
+func useReadableTypes(fields []pqarrow.SchemaField) {
+	for _, f := range fields {
+		switch t := f.Field.Type.(type) {
+		case *arrow.DurationType:
+			f.Field.Type = arrow.PrimitiveTypes.Int64
+		case *arrow.DictionaryType: // Several row groups can have more values than the writer's index type.
+			f.Field.Type = &arrow.DictionaryType{IndexType: arrow.PrimitiveTypes.Int32, ValueType: t.ValueType}
+		}
+		useReadableTypes(f.Children)
+	}
 }
 
 // columnReader reads one column in the calling goroutine. Arrow's readers of records and maps start goroutines, whose

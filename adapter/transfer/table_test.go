@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"bytes"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"net/url"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/flight"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/apache/arrow-go/v18/parquet/pqarrow"
 	"github.com/prometheus/prometheus/model/labels"
@@ -89,6 +91,8 @@ func TestParquetTables(t *testing.T) {
 		"empty list":    {fields: []arrow.Field{at, v, field("__labels__", arrow.ListOf(arrow.Null))}, rows: one + `"v":1,"__labels__":[]}`, want: `{__name__="v"}:[1000] [1]`},
 		"duration": {fields: []arrow.Field{field("time", arrow.PrimitiveTypes.Int64), field("at", arrow.FixedWidthTypes.Timestamp_ms), v},
 			rows: `{"time":150000000,"at":"2026-01-01 00:00:00Z","v":1}`, says: "--time-column"},
+		"time as a label": {query: "label_column=booted&time_column=time", fields: []arrow.Field{at, v, field("booted", &arrow.TimestampType{Unit: arrow.Millisecond})},
+			rows: one + `"v":1,"booted":"2023-11-14 22:13:20"}`, want: `{__name__="v", booted="2023-11-14T22:13:20Z"}:[1000] [1]`},
 		"not a time": {fields: []arrow.Field{field("time", float), v}, rows: `{"time":1e300,"v":1}`, rejected: 1, says: "not a time"},
 	} {
 		file, m := filepath.Join(t.TempDir(), tt.dir, "a.parquet"), &seriestest.Memory{}
@@ -102,6 +106,54 @@ func TestParquetTables(t *testing.T) {
 		if got != "map["+tt.want+"]" || rejected != tt.rejected || !strings.Contains(said, tt.says) {
 			t.Errorf("%s: stored %s, rejected %d: %s", name, got, rejected, said)
 		}
+	}
+}
+
+// pandas writes such columns, and records their Arrow types in the file.
+func TestParquetWithDurationsAndCategories(t *testing.T) {
+	const groups, rows = 3, 100 // An int8 can number the categories of only one row group.
+	fields := []arrow.Field{
+		{Name: "time", Type: arrow.FixedWidthTypes.Timestamp_ms},
+		{Name: "host", Type: &arrow.DictionaryType{IndexType: arrow.PrimitiveTypes.Int8, ValueType: arrow.BinaryTypes.String}},
+		{Name: "latency", Type: arrow.PrimitiveTypes.Int64},
+	}
+	schema := arrow.NewSchema(fields, nil)
+	fields[2].Type = arrow.FixedWidthTypes.Duration_ms
+	var file bytes.Buffer
+	w, err := pqarrow.NewFileWriter(schema, &file, nil, pqarrow.DefaultWriterProps())
+	if err != nil {
+		t.Fatal(err)
+	}
+	recorded := base64.StdEncoding.EncodeToString(flight.SerializeSchema(arrow.NewSchema(fields, nil), memory.DefaultAllocator))
+	if err := w.AppendKeyValueMetadata("ARROW:schema", recorded); err != nil {
+		t.Fatal(err)
+	}
+	for g := range groups {
+		var lines []string
+		for i := range rows {
+			lines = append(lines, fmt.Sprintf(`{"time":1000,"host":"h%d","latency":7}`, g*rows+i))
+		}
+		batch, _, err := array.RecordFromJSON(memory.DefaultAllocator, schema, strings.NewReader("["+strings.Join(lines, ",")+"]"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := w.Write(batch); err != nil {
+			t.Fatal(err)
+		}
+	}
+	name, m := filepath.Join(t.TempDir(), "a.parquet"), &seriestest.Memory{}
+	if err := errors.Join(w.Close(), os.WriteFile(name, file.Bytes(), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	f, err := OpenParquet(t.Context(), name, tableOptions(t, ""))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join((&Writer{Node: newTestNode(t, m, nil)}).WriteParquet(t.Context(), f), f.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if got := contents(t, m); len(got) != groups*rows || !strings.Contains(fmt.Sprint(got), `{__name__="latency", host="h299"}:[1000] [7]`) {
+		t.Errorf("%d series: %.300s", len(got), fmt.Sprint(got))
 	}
 }
 
