@@ -102,6 +102,9 @@ func reachOf(path []parser.Node) (reach time.Duration, known bool) {
 			offset = n.OriginalOffset
 			fixedTime = n.Timestamp != nil || n.StartOrEnd != 0
 			computedDuration = n.OriginalOffsetExpr != nil
+			if n.Anchored || n.Smoothed { // They read samples outside their window.
+				return 0, false
+			}
 		case *parser.MatrixSelector:
 			window = n.Range
 			computedDuration = n.RangeExpr != nil

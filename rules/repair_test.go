@@ -25,6 +25,8 @@ func TestRepairNeedsIntactInputs(t *testing.T) {
 		{name: "slow delete that takes effect after the slot", rules: raw, deleted: 7*time.Minute + 10*time.Second},
 		{name: "range may have expired", rules: "{record: 'r:raw', expr: 'rate(raw[30m] offset 30m)'}", retained: time.Hour},
 		{name: "fixed time", rules: "{record: 'r:raw', expr: 'raw @ 100'}"},
+		{name: "anchored", rules: "{record: 'r:raw', expr: 'increase(raw[1m] anchored)'}"},
+		{name: "smoothed", rules: "{record: 'r:raw', expr: 'raw smoothed'}"},
 		{name: "reads itself", rules: `{record: 'r:raw', expr: '{__name__=~".+"}'}`},
 		{name: "always overtaken by the live lane", rules: "{record: 'r:raw', expr: slowrange}"},
 		{name: "refers to the range of the query", rules: "{record: 'r:raw', expr: 'raw + range()'}"},
