@@ -264,3 +264,23 @@ func TestRangeAcrossNewTypes(t *testing.T) {
 		t.Errorf("two metrics in one: %v", res.Err)
 	}
 }
+
+func TestSeriesWithDifferentTypesOrUnitsAreNotMerged(t *testing.T) {
+	for _, label := range []string{"__type__", "__unit__"} {
+		m := &seriestest.Memory{}
+		for i, value := range []string{"", "counter", "gauge"} {
+			key := series.AppendKey(nil, labels.NewBuilder(labels.FromStrings("__name__", "m")).Set(label, value).Labels())
+			b := &series.Batch{Entries: []series.Entry{{Key: key, Samples: 1}}, Samples: []series.Sample{{T: 600_000, V: float64(i)}}}
+			if _, err := m.Append(t.Context(), series.DefaultTenant, b); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, text := range []string{"m * 1", "abs(m)", "m + m"} {
+			for _, columnar := range []bool{true, false} {
+				if _, res := ask(t, queryable.New(m, series.DefaultTenant, 0), text, columnar, 1_000_000, nil); !isDuplicateSeriesError(res.Err) {
+					t.Errorf("%s by %s, columnar %t: %v, %v", text, label, columnar, res.Value, res.Err)
+				}
+			}
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -27,7 +28,7 @@ func isDuplicateSeriesError(err error) bool {
 // feature type-and-unit-labels gives series other labels from when it is switched on, and the
 // old ones from when it is off. A range across that moment has both, of which one function makes
 // series with the same labels. Here series that differ only in these labels are one, as without
-// the feature. If there are none, res is the answer.
+// the feature. Series with two different types or units stay apart. If there are none, res is the answer.
 func (q *query) evaluateUntyped(ctx context.Context, res *prom.Result) *prom.Result {
 	whole, err := q.prepare(untyped{q.queryable})
 	if err != nil {
@@ -98,9 +99,33 @@ func (s *untypedSet) Next() bool {
 			}
 			s.series[place] = append(s.series[place], one)
 		}
+		s.series = separateConflicts(s.series)
 	}
 	s.at++
 	return s.at < len(s.series) && s.SeriesSet.Err() == nil
+}
+
+// separateConflicts splits up the groups that have two types or two units. Switching the feature only adds or removes these labels,
+// so such series measure different things.
+func separateConflicts(groups [][]storage.Series) [][]storage.Series {
+	separated := make([][]storage.Series, 0, len(groups))
+	for _, group := range groups {
+		if hasTwoValues(group, model.MetricTypeLabel) || hasTwoValues(group, model.MetricUnitLabel) {
+			separated = slices.AppendSeq(separated, slices.Chunk(group, 1))
+		} else {
+			separated = append(separated, group)
+		}
+	}
+	return separated
+}
+
+func hasTwoValues(group []storage.Series, label string) bool {
+	first := ""
+	return slices.ContainsFunc(group, func(s storage.Series) bool {
+		value := s.Labels().Get(label)
+		first = cmp.Or(first, value)
+		return value != "" && value != first
+	})
 }
 
 func (s *untypedSet) At() storage.Series {
