@@ -204,7 +204,7 @@ type PartitionTag struct {
 
 // CatalogConfig is the section catalog.
 type CatalogConfig struct {
-	// Connection URL for PostgreSQL 14 or later, in the form `postgres://user:password@host:port/database`. It
+	// Connection URL for PostgreSQL 15 or later, in the form `postgres://user:password@host:port/database`. It
 	// can include PostgreSQL parameters such as `?sslmode=verify-full`. The password is redacted in all output.
 	URL URL `yaml:"url,omitempty"`
 	// File that contains the password, as an alternative to putting it in the URL. The file is read for

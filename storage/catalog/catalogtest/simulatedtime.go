@@ -32,7 +32,7 @@ func init() {
 // timeIsSimulated reports whether the caller is in a bubble, where times have no monotonic reading.
 func timeIsSimulated() bool {
 	now := time.Now()
-	return now == now.Round(0) //nolint:staticcheck // Equal would ignore that reading.
+	return now == now.Round(0) // Equal would ignore that reading.
 }
 
 // retryInRealTime is a busy handler of SQLite. It returns 0 to give up, after about ten seconds.
