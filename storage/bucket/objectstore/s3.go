@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -342,8 +343,17 @@ func (o S3Options) credentials(client *http.Client) *credentials.Credentials {
 		return credentials.NewStaticV4(o.AccessKey, o.SecretKey, o.SessionToken)
 	}
 	return credentials.New(&chain{providers: []credentials.Provider{
-		&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}, &credentials.IAM{Client: client},
+		&credentials.EnvAWS{}, &credentials.FileAWSCredentials{Filename: sharedCredentialsFile()}, &credentials.IAM{Client: client},
 	}})
+}
+
+// sharedCredentialsFile names the only file to read. Without a name, the library also reads ~/.aws/config, and fails if that is unreadable.
+func sharedCredentialsFile() string {
+	name := os.Getenv("AWS_SHARED_CREDENTIALS_FILE")
+	if home, err := os.UserHomeDir(); name == "" && err == nil {
+		return filepath.Join(home, ".aws", "credentials")
+	}
+	return name
 }
 
 func (o S3Options) lookup() minio.BucketLookupType {
