@@ -60,9 +60,10 @@ func (a *API) serveFederation(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), sourceStatus(err))
 		return
 	}
+	// Prometheus allows UTF-8 names only in version 1.0.0 of the text format. Escaped names can collide.
 	format := expfmt.NegotiateAccept(r.Header,
 		expfmt.NewFormat(expfmt.TypeProtoDelim), expfmt.NewFormat(expfmt.TypeProtoText),
-		expfmt.NewFormat(expfmt.TypeProtoCompact), expfmt.NewFormat(expfmt.TypeTextPlain))
+		expfmt.NewFormat(expfmt.TypeProtoCompact), expfmt.NewFormat(expfmt.TypeTextPlain), expfmt.FmtText_1_0_0)
 	w.Header().Set("Content-Type", string(format))
 	if err := writeFamilies(w, format, families(found, format.FormatType() != expfmt.TypeTextPlain)); err != nil {
 		a.metrics.federation.Inc()

@@ -8,6 +8,7 @@ import (
 	"math"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -145,5 +146,27 @@ func TestFederationBreak(t *testing.T) {
 			h.ServeHTTP(&broken{discard{header: http.Header{}}}, r)
 			t.Error("it ended as if all was written")
 		})
+	}
+}
+
+func TestFederationKeepsNamesForPrometheus(t *testing.T) {
+	m := &seriestest.Memory{}
+	for _, name := range []string{"http.requests", "http_requests"} {
+		b := &series.Batch{
+			Entries: []series.Entry{{Key: series.AppendKey(nil, labels.FromStrings("__name__", name, "k.8s", "a")), Samples: 1}},
+			Samples: []series.Sample{{T: time.Now().UnixMilli() - 1000, V: 1}},
+		}
+		if _, err := m.Append(t.Context(), series.DefaultTenant, b); err != nil {
+			t.Fatal(err)
+		}
+	}
+	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/federate?match[]="+url.QueryEscape(`{"k.8s"="a"}`), nil)
+	r.Header.Set("Accept", "application/openmetrics-text;version=1.0.0;escaping=allow-utf-8;q=0.6,application/openmetrics-text;version=0.0.1;q=0.5,"+
+		"text/plain;version=1.0.0;escaping=allow-utf-8;q=0.4,text/plain;version=0.0.4;q=0.3,*/*;q=0.2") // Prometheus' default.
+	testAPI(t, m, nil).Handler().ServeHTTP(w, r)
+	for _, want := range []string{`{"http.requests","k.8s"="a",`, `http_requests{"k.8s"="a",`} {
+		if !strings.Contains(w.Body.String(), want) {
+			t.Errorf("no %s in %s:\n%s", want, w.Header().Get("Content-Type"), w.Body)
+		}
 	}
 }
