@@ -205,7 +205,7 @@ func columnType(t arrow.DataType) table.Type {
 		if !arrow.IsNested(t.KeyType().ID()) && !arrow.IsNested(t.ItemType().ID()) {
 			return table.LabelMap
 		}
-	case *arrow.ListType:
+	case arrow.ListLikeType:
 		if t.Elem().ID() == arrow.NULL { // It has no data. pandas writes this for a map that is empty in every row.
 			return table.Internal
 		}

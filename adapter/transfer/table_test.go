@@ -91,6 +91,7 @@ func TestParquetTables(t *testing.T) {
 		"empty list":    {fields: []arrow.Field{at, v, field("__labels__", arrow.ListOf(arrow.Null))}, rows: one + `"v":1,"__labels__":[]}`, want: `{__name__="v"}:[1000] [1]`},
 		"duration": {fields: []arrow.Field{field("time", arrow.PrimitiveTypes.Int64), field("at", arrow.FixedWidthTypes.Timestamp_ms), v},
 			rows: `{"time":150000000,"at":"2026-01-01 00:00:00Z","v":1}`, says: "--time-column"},
+		"empty large list": {fields: []arrow.Field{at, v, field("l", arrow.LargeListOf(arrow.Null))}, rows: one + `"v":1,"l":[]}`, want: `{__name__="v"}:[1000] [1]`},
 		"time as a label": {query: "label_column=booted&time_column=time", fields: []arrow.Field{at, v, field("booted", &arrow.TimestampType{Unit: arrow.Millisecond})},
 			rows: one + `"v":1,"booted":"2023-11-14 22:13:20"}`, want: `{__name__="v", booted="2023-11-14T22:13:20Z"}:[1000] [1]`},
 		"not a time": {fields: []arrow.Field{field("time", float), v}, rows: `{"time":1e300,"v":1}`, rejected: 1, says: "not a time"},
