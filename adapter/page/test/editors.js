@@ -94,6 +94,17 @@ visit('text that has not run survives changes of the layout, and other pages', '
   assert.deepEqual(await texts(), ['two', 'three']);
 });
 
+visit('completions that arrive after the user has left the editor stay closed', '-/healthy', async (page) => {
+  const names = await hold(page, /label\/__name__\/values/);
+  await page.goto(`${base}query`);
+  await fill(editor(page), 'rat');
+  await names.executed;
+  await page.getByLabel('Step', { exact: true }).click();
+  await names.release();
+  await type(page, '120s');
+  assert.equal(await completions(page).count(), 0);
+});
+
 visit('late table names and a lost connection leave the SQL editor alone', '-/healthy', async (page) => {
   const names = await hold(page, /label\/__name__\/values/);
   await page.goto(`${base}sql?q=SELECT 1`);

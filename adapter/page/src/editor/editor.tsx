@@ -1,4 +1,4 @@
-import { acceptCompletion, autocompletion, closeBrackets, closeBracketsKeymap, closeCompletion, currentCompletions, selectedCompletion, setSelectedCompletion } from '@codemirror/autocomplete';
+import { acceptCompletion, autocompletion, closeBrackets, closeBracketsKeymap, closeCompletion, completionStatus, currentCompletions, selectedCompletion, setSelectedCompletion } from '@codemirror/autocomplete';
 import { defaultKeymap, history, historyKeymap, isolateHistory } from '@codemirror/commands';
 import { bracketMatching, syntaxHighlighting } from '@codemirror/language';
 import { setDiagnostics } from '@codemirror/lint';
@@ -47,6 +47,10 @@ const extensions = [
   bracketMatching(),
   closeBrackets(),
   autocompletion({ selectOnOpen: false }), // Enter accepts only a completion that the user has chosen.
+  // Completions that arrive after the user has left would stay open, and cover other controls.
+  EditorView.updateListener.of(({ view }) => {
+    if (!view.hasFocus && completionStatus(view.state) === 'active') closeCompletion(view);
+  }),
   keymap.of([{ key: 'Tab', run: acceptChosenOrFirst }, { key: 'Shift-Enter', run: newline }, ...closeBracketsKeymap, ...historyKeymap, ...defaultKeymap]),
   syntaxHighlighting(highlighting),
   theme,
