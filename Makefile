@@ -235,16 +235,21 @@ FLIGHT_JDBC_VERSION  := 19.0.0
 FLIGHT_JDBC          := $(CACHE)/flight-sql-jdbc-driver-$(FLIGHT_JDBC_VERSION).jar
 INTEROP_NODE         := $(CACHE)/interop-node/node_modules
 
+# Iceberg supports Spark up to 4.1, which does not start on Java 25.
+SPARK_JAVAS := /usr/lib/jvm/java-21-openjdk-*/bin/java /usr/lib/jvm/java-17-openjdk-*/bin/java
+SPARK_JAVA   = $(patsubst %/bin/java,%,$(firstword $(shell ls $(SPARK_JAVAS) 2>/dev/null)))
+
 .PHONY: test-interop interop-tools bench-iceberg
 test-interop: long-interop
 long-interop: export HERRINGBONE_PYTHON := $(INTEROP_PYTHON)/bin/python
 long-interop: export HERRINGBONE_JDBC := $(JDBC)
 long-interop: export HERRINGBONE_FLIGHT_JDBC := $(FLIGHT_JDBC)
 long-interop: export NODE_PATH := $(INTEROP_NODE)
+long-interop bench-iceberg: export JAVA_HOME = $(SPARK_JAVA)
 long-interop: interop-tools
 
 interop-tools: $(INTEROP_PYTHON)/requirements.txt $(FLIGHT_JDBC) $(INTEROP_NODE)/pg versitygw
-	@.ci/require psql=postgresql-client javac=default-jdk-headless
+	@.ci/require psql=postgresql-client javac=default-jdk-headless '$(SPARK_JAVAS)=default-jre-headless'
 	@[ -e $(JDBC) ] || { apt-get update -qq && apt-get install -y -qq --no-install-recommends libpostgresql-jdbc-java; }
 
 $(FLIGHT_JDBC):
@@ -256,8 +261,7 @@ $(INTEROP_NODE)/pg:
 	npm install --silent --prefix $(dir $(INTEROP_NODE)) pg@8.23.1
 
 # Spark and our own SQL on ICEBERG_ROWS rows, 200 million by default.
-bench-iceberg: $(INTEROP_PYTHON)/requirements.txt
-	@.ci/require javac=default-jdk-headless
+bench-iceberg: interop-tools
 	$(TESTENV) HERRINGBONE_PYTHON=$(INTEROP_PYTHON)/bin/python $(GOTEST) -v -run '^$$' -bench '^BenchmarkIcebergSpark$$' -benchtime 1x ./adapter/e2e
 
 $(INTEROP_PYTHON)/requirements.txt: $(INTEROP_REQUIREMENTS)

@@ -29,7 +29,7 @@ func TestInterop(t *testing.T) {
 		"psycopg and SQLAlchemy": {python, "testdata/interop/postgres.py", n.postgres, "a", token},
 		"ADBC and InfluxDB 3":    {python, "testdata/interop/flight.py", n.flight, "a", token, "http://" + n.address},
 		"JDBC":                   {"java", "-cp", jdbc, "testdata/interop/Jdbc.java", n.postgres, "a", token},
-		"Flight SQL JDBC":        {"java", "--add-opens=java.base/java.nio=ALL-UNNAMED", "-Duser.timezone=UTC", "-cp", os.Getenv("HERRINGBONE_FLIGHT_JDBC"), "testdata/interop/FlightJdbc.java", n.flight, "a", token},
+		"Flight SQL JDBC":        {"java", "--add-opens=java.base/java.nio=ALL-UNNAMED", "--sun-misc-unsafe-memory-access=allow", "-Duser.timezone=UTC", "-cp", os.Getenv("HERRINGBONE_FLIGHT_JDBC"), "testdata/interop/FlightJdbc.java", n.flight, "a", token},
 		"node-postgres":          {"node", "testdata/interop/postgres.cjs", n.dsn("a", token)},
 	} {
 		t.Run(name, func(t *testing.T) { t.Parallel(); run(t, command...) })

@@ -62,7 +62,8 @@ def django_orm():
             app_label, db_table = "metrics", "samples"
 
     for lookup, text in {"contains": "y_a", "istartswith": "ONLY_", "regex": "^on", "iregex": "LY"}.items():
-        equal(Sample.objects.filter(**{f"metric__{lookup}": text}).count(), 1)
+        found = Sample.objects.filter(**{f"metric__{lookup}": text}).values_list("metric", flat=True).distinct()
+        equal((list(found), found.all().count()), (["only_a"], 1))  # Another client may be adding a sample.
     equal(list(Sample.objects.filter(host="b").order_by("time").values_list("time", "value", "dc")[:2].iterator(chunk_size=1)), ROWS)
 
 
