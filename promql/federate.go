@@ -3,6 +3,7 @@ package promql
 import (
 	"errors"
 	"fmt"
+	"mime"
 	"net/http"
 	"slices"
 	"strings"
@@ -10,6 +11,7 @@ import (
 
 	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
@@ -60,16 +62,28 @@ func (a *API) serveFederation(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), sourceStatus(err))
 		return
 	}
-	// Prometheus allows UTF-8 names only in version 1.0.0 of the text format. Escaped names can collide.
-	format := expfmt.NegotiateAccept(r.Header,
-		expfmt.NewFormat(expfmt.TypeProtoDelim), expfmt.NewFormat(expfmt.TypeProtoText),
-		expfmt.NewFormat(expfmt.TypeProtoCompact), expfmt.NewFormat(expfmt.TypeTextPlain), expfmt.FmtText_1_0_0)
+	format := federationFormat(r.Header)
 	w.Header().Set("Content-Type", string(format))
 	if err := writeFamilies(w, format, families(found, format.FormatType() != expfmt.TypeTextPlain)); err != nil {
 		a.metrics.federation.Inc()
 		a.log.Debug("failed to write federation response", "err", err)
 		panic(http.ErrAbortHandler) // Its status is out: what there is must not be taken for all.
 	}
+}
+
+// federationFormat takes the escaping of names from any accepted format that states one. Prometheus states it only for some
+// formats, but means it for all, and names that are escaped needlessly can collide.
+func federationFormat(h http.Header) expfmt.Format {
+	format := expfmt.NegotiateAccept(h,
+		expfmt.NewFormat(expfmt.TypeProtoDelim), expfmt.NewFormat(expfmt.TypeProtoText),
+		expfmt.NewFormat(expfmt.TypeProtoCompact), expfmt.NewFormat(expfmt.TypeTextPlain))
+	for accepted := range strings.SplitSeq(h.Get("Accept"), ",") {
+		_, parameters, _ := mime.ParseMediaType(accepted) // An invalid one has no parameters.
+		if scheme, err := model.ToEscapingScheme(parameters[model.EscapingKey]); err == nil {
+			return format.WithEscapingScheme(scheme)
+		}
+	}
+	return format
 }
 
 func writeFamilies(w http.ResponseWriter, format expfmt.Format, list []*dto.MetricFamily) error {

@@ -160,13 +160,26 @@ func TestFederationKeepsNamesForPrometheus(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/federate?match[]="+url.QueryEscape(`{"k.8s"="a"}`), nil)
-	r.Header.Set("Accept", "application/openmetrics-text;version=1.0.0;escaping=allow-utf-8;q=0.6,application/openmetrics-text;version=0.0.1;q=0.5,"+
-		"text/plain;version=1.0.0;escaping=allow-utf-8;q=0.4,text/plain;version=0.0.4;q=0.3,*/*;q=0.2") // Prometheus' default.
-	testAPI(t, m, nil).Handler().ServeHTTP(w, r)
-	for _, want := range []string{`{"http.requests","k.8s"="a",`, `http_requests{"k.8s"="a",`} {
-		if !strings.Contains(w.Body.String(), want) {
-			t.Errorf("no %s in %s:\n%s", want, w.Header().Get("Content-Type"), w.Body)
+	h := testAPI(t, m, nil).Handler()
+	const (
+		protobuf    = "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited;q=0.7,"
+		openMetrics = "application/openmetrics-text;version=1.0.0;escaping=allow-utf-8;q=0.6,"
+		newText     = "text/plain;version=1.0.0;escaping=allow-utf-8;q=0.4,"
+		oldText     = "text/plain;version=0.0.4;q=0.3,*/*;q=0.2"
+	)
+	for accept, keepsNames := range map[string]bool{
+		openMetrics + newText + oldText:            true, // Prometheus' default.
+		protobuf + openMetrics + newText + oldText: true, // With native histograms.
+		openMetrics + oldText:                      true,
+		oldText:                                    false,
+		protobuf + strings.Replace(newText, "allow-utf-8", "underscores", 1) + oldText: false,
+	} {
+		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/federate?match[]="+url.QueryEscape(`{"k.8s"="a"}`), nil)
+		r.Header.Set("Accept", accept)
+		h.ServeHTTP(w, r)
+		has := func(text string) bool { return strings.Contains(w.Body.String(), text) }
+		if !has("http_requests") || has("http.requests") != keepsNames || has("k.8s") != keepsNames {
+			t.Errorf("%s: got %s\n%q", accept, w.Header().Get("Content-Type"), w.Body)
 		}
 	}
 }
