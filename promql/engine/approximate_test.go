@@ -103,6 +103,12 @@ func (c *droppedCounter) values(start, end int64) []float64 {
 	return c.samples.Values[from:max(from, to)]
 }
 
+// isInGap reports whether a scrape is missing just before or after a time.
+func (c *droppedCounter) isInGap(at int64) bool {
+	const reach = 2 * scrapeInterval
+	return len(c.values(at-reach, at)) == 0 || len(c.values(at, at+reach)) == 0
+}
+
 // isRaw reports whether (start, end] has no aggregates. It must be shorter than a querytest.Unit.
 func (c *droppedCounter) isRaw(start, end int64) bool {
 	return !c.source.Covered(counterLabels, start/querytest.Unit) && !c.source.Covered(counterLabels, end/querytest.Unit)
@@ -257,6 +263,9 @@ func TestApproximateResultsAreUnbiased(t *testing.T) {
 				for _, at := range steps(a) {
 					_, inRaw := raw[at]
 					_, inGot := got[at]
+					if function == "rate" && (c.isInGap(at-window) || c.isInGap(at)) {
+						continue // The raw result leaves out the growth during that gap, so it is itself too low.
+					}
 					if additive := function == "sum_over_time" || function == "count_over_time"; additive || inRaw && inGot {
 						gotSum, rawSum = gotSum+got[at], rawSum+raw[at]
 					}
