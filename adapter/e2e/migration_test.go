@@ -235,12 +235,12 @@ func (m *migration) importHistory(dualWritingBegan time.Time) {
 }
 
 // check compares a node with replica a, which has scraped without interruption. The window holds all samples. The counters are
-// idle at both ends and around their reset, so the results do not depend on when exactly a source scraped them.
+// idle at both ends and around their reset, and the window is anchored, so the results do not depend on when a source scraped them.
 func (m *migration) check(name string, end time.Time) {
 	m.t.Helper()
 	n := m.nodes[name]
-	for function, tolerance := range map[string]float64{"resets": 0, "rate": 0.01, "increase": 0.01} {
-		expr := fmt.Sprintf("sum by (id) (%s(app_total[1h]))", function)
+	for function, tolerance := range map[string]float64{"resets": 0, "rate": 1e-6, "increase": 1e-6} {
+		expr := fmt.Sprintf("sum by (id) (%s(app_total[1h] anchored))", function)
 		got, gotErr := n.queryRange(expr, end, end)
 		want, wantErr := m.pair["a"].queryRange(expr, end, end)
 		if err := errors.Join(gotErr, wantErr, compareMatrix(got, want, tolerance)); err != nil || len(want) != 3 {
