@@ -389,6 +389,7 @@ func (t *textLines) trackPoint(d *decoder, ls labels.Labels, v float64) (created
 	var hash uint64
 	if hash, d.scratch = ls.HashWithoutLabels(d.scratch, ignored...); hash != p.labels {
 		*p = metricPoint{labels: hash, from: len(d.batch.Samples), spills: d.spills}
+		t.part = t.part[:0] // A _created line leaves the previous series open, whose next line must not join this point.
 	}
 	if p.spills != d.spills { // The earlier samples are already stored.
 		p.from, p.spills = 0, d.spills

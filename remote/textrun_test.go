@@ -62,3 +62,21 @@ func TestRunsOfLinesAgreeWithTheParser(t *testing.T) {
 		}
 	}
 }
+
+func TestCreatedLineOfAnotherSeries(t *testing.T) {
+	var starts []int64
+	h := testHandler(t, testOptions(sinkFunc(func(b *series.Batch) (series.Written, error) {
+		for _, s := range b.Samples {
+			starts = append(starts, s.Start)
+		}
+		return series.Written{Samples: len(b.Samples)}, nil
+	})))
+	for _, interrupted := range []string{`other{a="1"}`, `m_total{a="2"}`} {
+		starts = nil
+		body := fmt.Sprintf("# TYPE m counter\n%[1]s 1 1700000000\nm_created{a=\"1\"} 37 1700000000\n%[1]s 2 1700000001\n# EOF\n", interrupted)
+		sendTo(h, "/api/v1/import/prometheus", openMetrics, "", []byte(body))
+		if !slices.Equal(starts, []int64{0, 0}) {
+			t.Errorf("%s has the start timestamps %v", interrupted, starts)
+		}
+	}
+}
