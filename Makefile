@@ -270,11 +270,11 @@ $(INTEROP_PYTHON)/requirements.txt: $(INTEROP_REQUIREMENTS)
 	$(INTEROP_PYTHON)/bin/pip install --quiet --no-compile --requirement $<
 	cp $< $@
 
-# GOFLAGS also applies to the binary that the end-to-end tests build. Two dependencies are not instrumented: SQLite, which is C code
-# translated to Go, and the YAML library with which Prometheus renders its OpenAPI document at every start. Pointer checks are for our own code.
+# GOFLAGS also applies to the binary that the end-to-end tests build. SQLite, which is C code translated to Go, is not instrumented.
+# Its driver must be: it uses sync.Map, and an uninstrumented copy of that generic code causes false reports. Pointer checks are for our own code.
 RACEENV = $(INTEGRATIONENV) HERRINGBONE_LDFLAGS='-s $(FAST_LINK)' GORACE=atexit_sleep_ms=0 \
 	GOFLAGS="$$GOFLAGS -race '-gcflags=all=-dwarf=false -d=checkptr=0' -gcflags=herringbone/...=-dwarf=false \
-	$(foreach module,modernc.org go.yaml.in/yaml/v4,'-gcflags=$(module)/...=-dwarf=false -d=checkptr=0 -race=false')"
+	$(foreach module,modernc.org/libc modernc.org/sqlite/lib,'-gcflags=$(module)/...=-dwarf=false -d=checkptr=0 -race=false')"
 
 # Without PKG, make race tests the packages with the most concurrency. make long-race covers the others.
 RACE_PACKAGES := ./adapter/e2e ./ring ./rules ./storage ./storage/catalog ./storage/head ./storage/wal ./promql/engine ./internal/work
