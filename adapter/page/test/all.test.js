@@ -12,7 +12,6 @@ import './forms.js';
 import './signin.js';
 import './tokens.js';
 import './maintenance.js';
-import './signout.js';
 import './alerts.js';
 import './budget.js';
 import './connection.js'; // The last one: it ends the node.
