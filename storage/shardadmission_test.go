@@ -89,15 +89,17 @@ func TestEveryKindOfShardRequestPassesAdmissionOrNeedsNoMemory(t *testing.T) {
 		}
 	}
 	for kind, fields := range shardFlushes {
-		if _, err := s.Append(t.Context(), tenant, floats("l", 1)); err != nil {
+		matching := floats("m0", 2)
+		matching.Entries[0].Key = series.AppendKey(nil, promlabels.FromStrings("__name__", "m0", "id", "0"))
+		if _, err := s.Append(t.Context(), tenant, matching); err != nil {
 			t.Fatal(err)
 		}
 		if err := serve(kind, fields); err != nil {
 			t.Errorf("%s: %v", kind, err)
 		}
-	}
-	if !s.allFlushed() {
-		t.Error("the samples were not flushed")
+		if !s.allFlushed() {
+			t.Errorf("%s: the samples were not flushed", kind)
+		}
 	}
 }
 
