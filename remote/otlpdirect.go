@@ -239,9 +239,8 @@ func (c *otlpConversion) addExemplar(e pmetric.Exemplar) error {
 		d.scratch = hex.AppendEncode(d.scratch[:0], id[:])
 		ls.add([]byte("span_id"), d.scratch)
 	}
-	repeatsID := func(name string) bool {
-		return name == "trace_id" && !e.TraceID().IsEmpty() || name == "span_id" && !e.SpanID().IsEmpty()
-	}
+	hasTraceID, hasSpanID := !e.TraceID().IsEmpty(), !e.SpanID().IsEmpty()
+	repeatsID := func(name string) bool { return hasTraceID && name == "trace_id" || hasSpanID && name == "span_id" }
 	runes := ls.size // The IDs are ASCII.
 	for name, v := range e.FilteredAttributes().All() {
 		if !repeatsID(name) {

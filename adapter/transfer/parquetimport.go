@@ -210,8 +210,10 @@ func columnType(t arrow.DataType) table.Type {
 			return table.Internal
 		}
 	}
-	switch id := t.ID(); {
-	case arrow.IsInteger(id) || arrow.IsFloating(id) || arrow.IsDecimal(id) || id == arrow.DURATION:
+	id := t.ID()
+	readAsInteger := arrow.IsInteger(id) || id == arrow.DURATION // See useReadableTypes.
+	switch {
+	case readAsInteger || arrow.IsFloating(id) || arrow.IsDecimal(id):
 		return table.Numeric
 	case arrow.IsNested(id):
 		return table.Nested
