@@ -101,6 +101,39 @@ func TestBalancerRepeats(t *testing.T) {
 	}
 }
 
+// TestBalancerRetriesAfterNodeGoesDown covers a query that has used its retry when HAProxy aborts it. That also
+// happens if a node is marked down between a failed connection and the retry, which a test cannot time.
+func TestBalancerRetriesAfterNodeGoesDown(t *testing.T) {
+	tier.In(t, tier.Normal)
+	t.Parallel()
+	var attempts atomic.Int64
+	var down atomic.Value // The address of the node that gets the second attempt.
+	balancer, state := balancedMocks(t, balancerConfig(t), func(w http.ResponseWriter, r *http.Request) {
+		if down.Load() == localAddress(r) {
+			panic(http.ErrAbortHandler)
+		}
+		if r.FormValue("query") == "" {
+			return
+		}
+		switch attempts.Add(1) {
+		case 1:
+			w.WriteHeader(http.StatusServiceUnavailable)
+		case 2:
+			down.Store(localAddress(r))
+			<-r.Context().Done()
+		}
+	})
+	sendsTo(t, state, 3, 3)
+	resp, err := balancer.client.PostForm(balancer.url("/api/v1/query"), url.Values{"query": {"up"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK || attempts.Load() != 3 {
+		t.Errorf("%s after %d attempts, want 200 after 3", resp.Status, attempts.Load())
+	}
+}
+
 // TestBalancerWaitsForReadiness: one late answer of a node that is busy does not take it out.
 func TestBalancerWaitsForReadiness(t *testing.T) {
 	tier.In(t, tier.Normal)
