@@ -151,6 +151,9 @@ func (m *Manager) offline() bool {
 // databaseDown implies more than offline, which also holds if the database is read-only or slow.
 func (m *Manager) databaseDown() bool { return m.opts.CatalogOutage() != nil }
 
+// withoutDatabase reports whether a call to the catalog is known to be pointless.
+func (m *Manager) withoutDatabase() bool { return m.offline() || m.databaseDown() }
+
 // cancelWhen returns a context for catalog calls that ends after a timeout, or once they have become pointless.
 func cancelWhen(ctx context.Context, pointless func() bool, timeout time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/promql"
+	promrules "github.com/prometheus/prometheus/rules"
 
 	"herringbone/storage/limits"
 )
@@ -25,8 +26,9 @@ func (r *runner) runLive(ctx context.Context) {
 			r.publish(ctx)
 			r.endOrphans(ctx, time.Now())
 		}
-		wait := min(time.Until(sc.after(slot)), time.Minute) // The clock may change.
 		r.sendWithheld(ctx)
+		r.sendEnded(ctx)
+		wait := min(time.Until(sc.after(slot)), time.Minute) // The clock may change.
 		r.state.Lock()
 		if slices.ContainsFunc(r.rules, func(st *ruleState) bool { return st.Filled.Before(slot) || st.withheld }) {
 			wait = min(wait, sc.interval/10, pollEvery)
@@ -189,7 +191,44 @@ func (r *runner) sendWithheld(ctx context.Context) {
 func (r *runner) sendAlerts(st *ruleState, slot, start time.Time, s *Settings) {
 	st.withheld, st.notified = false, time.Now().Round(0)
 	st.renewAt = st.notified.Add(r.schedule.interval + s.ResendDelay/2) // Once the next evaluation is overdue.
-	r.notify(s, st.ruleDefinition, dueAlerts(st.saved.Alerts, slot, start, s.ResendDelay, s.validFor(r.schedule)))
+	due, ended := dueAlerts(st.saved.Alerts, slot, start, s.ResendDelay, s.validFor(r.schedule))
+	// An alert that fires again must not overtake its earlier resolution.
+	r.notify(s, st.ruleDefinition, append(st.ended, due...))
+	st.ended = ended
+}
+
+// sendEnded saves the state of the group, and then sends the resolutions that have waited for that. The next owner renews
+// every alert that fires in the saved state, so in the opposite order, a crash could revive a resolved alert and page again.
+// If the runner stops in between, the next owner's first evaluation sends the resolution.
+//
+// Alerting must not depend on the database, so the resolutions are sent even if the state cannot be saved.
+func (r *runner) sendEnded(ctx context.Context) {
+	waiting := map[*ruleState][]*promrules.Alert{}
+	r.state.Lock()
+	for _, st := range r.rules {
+		if len(st.ended) > 0 {
+			waiting[st] = st.ended
+		}
+	}
+	r.state.Unlock()
+	if len(waiting) == 0 {
+		return
+	}
+
+	r.publish(ctx)
+	saving, cancel := cancelWhen(ctx, r.withoutDatabase, catalogTimeout)
+	defer cancel()
+	_ = r.checkpoints.save(saving) // Manager.Run retries, and reports errors.
+
+	r.state.Lock()
+	defer r.state.Unlock()
+	for _, st := range r.rules {
+		sentMeanwhile := !slices.Equal(st.ended, waiting[st]) // By a later evaluation.
+		if !sentMeanwhile && ctx.Err() == nil {
+			r.notify(r.settings.Load(), st.ruleDefinition, st.ended)
+			st.ended = nil
+		}
+	}
 }
 
 func (r *runner) settleLive(t *task) {

@@ -53,8 +53,8 @@ func withhold(alerts []savedAlert) {
 }
 
 // dueAlerts returns the alerts to send after the evaluation of a slot, and updates their notices. If no slot has been
-// held and now equals slot, they are the same as in Prometheus.
-func dueAlerts(alerts []savedAlert, slot, now time.Time, resendDelay, validFor time.Duration) (due []*promrules.Alert) {
+// held and now equals slot, they are the same as in Prometheus. The first resolution of an alert is in ended instead of due.
+func dueAlerts(alerts []savedAlert, slot, now time.Time, resendDelay, validFor time.Duration) (due, ended []*promrules.Alert) {
 	for i := range alerts {
 		a := &alerts[i]
 		known, resend := !a.StartsAt.IsZero(), a.lastSlot.Add(resendDelay).Before(slot)
@@ -62,15 +62,17 @@ func dueAlerts(alerts []savedAlert, slot, now time.Time, resendDelay, validFor t
 		case state == promrules.StateFiring && (!known || resend):
 			due = append(due, a.sendFiring(now, validFor))
 		case state == promrules.StatePending && known: // It was resolved at a held slot, and has become active again.
-			due = append(due, a.sendResolved(a.ActiveAt, a.ActiveAt))
-		case state == promrules.StateInactive && !a.Unsent && (known || resend):
+			ended = append(ended, a.sendResolved(a.ActiveAt, a.ActiveAt))
+		case state == promrules.StateInactive && !a.Unsent && known:
+			ended = append(ended, a.sendResolved(a.FiredAt, a.ResolvedAt))
+		case state == promrules.StateInactive && !a.Unsent && resend:
 			due = append(due, a.sendResolved(a.FiredAt, a.ResolvedAt))
 		default:
 			continue
 		}
 		a.lastSlot = slot
 	}
-	return due
+	return due, ended
 }
 
 // renewedAlerts returns the alerts that fire as far as the Alertmanager knows, and a copy of the list with their new notices.

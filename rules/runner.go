@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
+	promrules "github.com/prometheus/prometheus/rules"
 
 	"herringbone/internal/work"
 )
@@ -45,6 +46,8 @@ type ruleState struct {
 	blocked     time.Time // Since when its inputs have been missing.
 	interrupted bool      // It has had to wait since Last, as opposed to being slow.
 	renewAt     time.Time // When its firing alerts are sent again, unless it is evaluated first.
+
+	ended []*promrules.Alert // Resolutions that have not been sent yet. See sendEnded.
 }
 
 func (st *ruleState) workers() []*worker { return []*worker{&st.live, &st.catchUp, &st.repairer} }

@@ -39,8 +39,8 @@ func (m *Manager) lateBy(g *Group, c *checkpoint, d time.Duration) bool {
 // knownStates returns the checkpoints in the catalog and in this node's memory. With an error, it still returns the latter.
 func (m *Manager) knownStates(ctx context.Context, groups []*Group) (found stateSet, unreadable []*Group, err error) {
 	found, err = stateSet{}, errOffline
-	if !m.offline() && !m.databaseDown() {
-		ctx, cancel := cancelWhen(ctx, func() bool { return m.offline() || m.databaseDown() }, writeTimeout)
+	if !m.withoutDatabase() {
+		ctx, cancel := cancelWhen(ctx, m.withoutDatabase, writeTimeout)
 		defer cancel()
 		var saved map[string]*checkpoint
 		saved, unreadable, err = m.checkpoints.load(ctx, groups)
