@@ -79,6 +79,8 @@ func TestBalancerRepeats(t *testing.T) {
 		{"/api/v1/sql", "refused", 1},
 		{"/api/v1/sql", "long", 1},
 		{"/api/v1/sql", "deadly", 1},
+		{"/api/v1/sql/read", "refused", 1},
+		{"/api/v1/sql/read", "deadly", 1},
 		{"/api/v1/query", "refused", 2},
 		{"/api/v1/query", "long", 1},
 		{"/api/v1/query", "deadly", 2},
@@ -131,6 +133,41 @@ func TestBalancerRetriesAfterNodeGoesDown(t *testing.T) {
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK || attempts.Load() != 3 {
 		t.Errorf("%s after %d attempts, want 200 after 3", resp.Status, attempts.Load())
+	}
+}
+
+// TestBalancerRetriesOnAnotherNode checks that a retry avoids the node that has failed, although it is the least busy.
+func TestBalancerRetriesOnAnotherNode(t *testing.T) {
+	tier.In(t, tier.Normal)
+	t.Parallel()
+	var failing atomic.Value // The address of the idle node.
+	began := make(chan struct{})
+	balancer, state := balancedMocks(t, balancerConfig(t), func(_ http.ResponseWriter, r *http.Request) {
+		switch r.FormValue("query") {
+		case "long":
+			began <- struct{}{}
+			<-t.Context().Done()
+		case "up":
+			failing.CompareAndSwap(nil, localAddress(r))
+			if failing.Load() == localAddress(r) {
+				panic(http.ErrAbortHandler)
+			}
+		}
+	})
+	sendsTo(t, state, 3, 3)
+	var busy sync.WaitGroup
+	t.Cleanup(busy.Wait)
+	for range 2 {
+		busy.Go(func() { _, _ = balancer.get("/api/v1/query?query=long") })
+		<-began
+	}
+	resp, err := balancer.client.PostForm(balancer.url("/api/v1/query"), url.Values{"query": {"up"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		t.Error(resp.Status)
 	}
 }
 
