@@ -15,6 +15,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/flight"
 	"github.com/apache/arrow-go/v18/arrow/memory"
+	"github.com/apache/arrow-go/v18/parquet"
 	"github.com/apache/arrow-go/v18/parquet/pqarrow"
 	"github.com/prometheus/prometheus/model/labels"
 
@@ -155,6 +156,44 @@ func TestParquetWithDurationsAndCategories(t *testing.T) {
 	}
 	if got := contents(t, m); len(got) != groups*rows || !strings.Contains(fmt.Sprint(got), `{__name__="latency", host="h299"}:[1000] [7]`) {
 		t.Errorf("%d series: %.300s", len(got), fmt.Sprint(got))
+	}
+}
+
+// DuckDB writes pages that are larger than Arrow reads by default.
+func TestParquetWithLargePage(t *testing.T) {
+	const rows, valueBytes = 70_000, 1000 // One page of 67 MiB.
+	schema := arrow.NewSchema([]arrow.Field{
+		{Name: "time", Type: arrow.FixedWidthTypes.Timestamp_ms},
+		{Name: "note", Type: arrow.BinaryTypes.String},
+		{Name: "v", Type: arrow.PrimitiveTypes.Float64},
+	}, nil)
+	b := array.NewRecordBuilder(memory.DefaultAllocator, schema)
+	note := strings.Repeat("x", valueBytes)
+	for i := range rows {
+		b.Field(0).(*array.TimestampBuilder).Append(arrow.Timestamp(1000 + i))
+		b.Field(1).(*array.StringBuilder).Append(note)
+		b.Field(2).(*array.Float64Builder).Append(1)
+	}
+	var file bytes.Buffer
+	properties := parquet.NewWriterProperties(parquet.WithDictionaryDefault(false), parquet.WithDataPageSize(1<<30), parquet.WithStats(false))
+	w, err := pqarrow.NewFileWriter(schema, &file, properties, pqarrow.DefaultWriterProps())
+	if err != nil {
+		t.Fatal(err)
+	}
+	name := filepath.Join(t.TempDir(), "a.parquet")
+	if err := errors.Join(w.Write(b.NewRecordBatch()), w.Close(), os.WriteFile(name, file.Bytes(), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	f, err := OpenParquet(t.Context(), name, tableOptions(t, ""))
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := &seriestest.Memory{}
+	if err := errors.Join((&Writer{Node: newTestNode(t, m, nil)}).WriteParquet(t.Context(), f), f.Close()); err != nil {
+		t.Fatalf("%.300v", err)
+	}
+	if got := contents(t, m); len(got) != 1 || !strings.Contains(fmt.Sprint(got), fmt.Sprint(" ", 1000+rows-1, "]")) {
+		t.Errorf("%d series, or not all samples", len(got))
 	}
 }
 
