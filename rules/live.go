@@ -199,7 +199,8 @@ func (r *runner) sendAlerts(st *ruleState, slot, start time.Time, s *Settings) {
 
 // sendEnded saves the state of the group, and then sends the resolutions that have waited for that. The next owner renews
 // every alert that fires in the saved state, so in the opposite order, a crash could revive a resolved alert and page again.
-// If the runner stops in between, the next owner's first evaluation sends the resolution.
+// If the runner stops in between, the next owner's first evaluation sends the resolution, or the alert expires if it is
+// pending again.
 //
 // Alerting must not depend on the database, so the resolutions are sent even if the state cannot be saved.
 func (r *runner) sendEnded(ctx context.Context) {
