@@ -147,6 +147,10 @@ func (r *Ring) settle(ctx context.Context) {
 		r.log.Warn("failed to record in the catalog that this replica is in sync", "err", err)
 		return
 	}
+	if err := r.rememberInSync(); err != nil {
+		r.log.Warn("failed to record on disk that this replica is in sync", "err", err)
+		return
+	}
 	r.fresh.Store(false)
 	r.log.Info("replica is in sync")
 	go r.direct.announce(context.Background(), r.members.Load().others) // The other replicas may be about to announce the same to this one.

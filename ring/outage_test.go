@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -134,6 +135,26 @@ func TestStartWhileTheCatalogIsAway(t *testing.T) {
 		})
 	}
 	write(late, 8, 1)
+}
+
+// A replacement can start without the catalog from the moment that it is in sync.
+func TestReplacementStartsWhileTheCatalogIsAway(t *testing.T) {
+	t.Parallel()
+	server := storagetest.StartPostgres(t)
+	c := &cluster{t: t, size: 3, url: server.Database()}
+	c.begin(3)
+	c.connected()
+	replaced, other := c.nodes[0], c.nodes[1]
+	c.replaceDisks(replaced)
+	replaced.kill()
+	if saved := readMemo(replaced.dir); !slices.ContainsFunc(saved.Nodes, func(n Node) bool { return n.ID == replaced.id && !n.New }) {
+		t.Fatalf("it would wait for the catalog, because it has saved %+v", saved.Nodes)
+	}
+	server.Stop()
+	other.kill()
+	replaced.start()
+	replaced.until("taking writes", func() error { return replaced.writeWithin(time.Second, "a", series.Sample{T: 1, V: 1}) })
+	server.Restart()
 }
 
 // differ returns an error that describes the first difference.

@@ -77,6 +77,17 @@ func readMemo(dir string) memo {
 	return m.memo
 }
 
+// rememberInSync saves that this node counts towards a quorum, once the catalog says so. It must not be left to the next
+// membership refresh: an outage can begin before that, and the node could then not restart until it ends.
+func (r *Ring) rememberInSync() error {
+	return r.notes.change(func(m *memo) {
+		if at := slices.IndexFunc(m.Nodes, func(n Node) bool { return n.ID == r.self.ID }); at >= 0 {
+			m.Nodes = slices.Clone(m.Nodes)
+			m.Nodes[at].New = false
+		}
+	})
+}
+
 // recall initializes this node from its saved memo. It returns false unless the memo lists this node as a slot holder
 // that counts towards a quorum.
 func (r *Ring) recall() bool {
