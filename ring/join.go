@@ -101,7 +101,10 @@ func (r *Ring) keepPlace(ctx context.Context, all []Node) ([]Node, error) {
 		}
 	}
 	if at := slices.IndexFunc(all, own); at >= 0 && all[at].New && !r.fresh.Load() { // The database was reverted to an earlier state.
-		return all, settlePlace(ctx, r.opts.Catalog, r.self.ID)
+		if err := settlePlace(ctx, r.opts.Catalog, r.self.ID); err != nil {
+			return nil, err
+		}
+		return r.read(ctx)
 	}
 	return all, nil
 }

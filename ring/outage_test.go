@@ -147,14 +147,36 @@ func TestReplacementStartsWhileTheCatalogIsAway(t *testing.T) {
 	replaced, other := c.nodes[0], c.nodes[1]
 	c.replaceDisks(replaced)
 	replaced.kill()
-	if saved := readMemo(replaced.dir); !slices.ContainsFunc(saved.Nodes, func(n Node) bool { return n.ID == replaced.id && !n.New }) {
-		t.Fatalf("it would wait for the catalog, because it has saved %+v", saved.Nodes)
-	}
+	replaced.expectSavedInSync()
 	server.Stop()
-	other.kill()
+	other.kill() // The quorum now needs the replacement.
 	replaced.start()
 	replaced.until("taking writes", func() error { return replaced.writeWithin(time.Second, "a", series.Sample{T: 1, V: 1}) })
 	server.Restart()
+}
+
+// A database that was reverted can call a replica new again. The replica corrects that, and does not save it.
+func TestRevertedDatabaseDoesNotMakeAReplicaWait(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		c.connected()
+		n := c.nodes[0]
+		all, err := places(t.Context(), n.catalog)
+		c.must(err)
+		own := placeNamed(all, placePrefix+"0")
+		own.New = true
+		c.must(describe(t.Context(), n.catalog, own.lease, own.Node))
+		c.must(n.ring.look(t.Context()))
+		n.expectSavedInSync()
+	})
+}
+
+func (n *node) expectSavedInSync() {
+	n.t.Helper()
+	saved := readMemo(n.dir).Nodes
+	if !slices.ContainsFunc(saved, func(s Node) bool { return s.ID == n.id && !s.New }) {
+		n.t.Fatalf("it would wait for the catalog at its next start, because it has saved %+v", saved)
+	}
 }
 
 // differ returns an error that describes the first difference.
