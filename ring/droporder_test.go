@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -71,12 +72,12 @@ func (r *dropRig) reach(step string) {
 type pausedCatalog struct {
 	*catalog.Catalog
 	rig       *dropRig
-	announced bool
+	announced atomic.Bool // A pause of writes renews its announcement while the job runs.
 }
 
 func (c *pausedCatalog) AnnounceDrop(ctx context.Context, d manifest.Drop) error {
 	c.rig.reach(beforeAnnouncing)
-	c.announced = true
+	c.announced.Store(true)
 	return c.Catalog.AnnounceDrop(ctx, d)
 }
 
@@ -105,8 +106,7 @@ func newDropRig(c *cluster) *dropRig {
 	o.RetentionDelay, o.Levels.Settle, o.Levels.LateAge, o.Levels.Level0Age, o.DutyUnderLoad = 0, 0, 0, 0, 1
 	o.Rules = []plan.Rule{{Tenant: series.DefaultTenant, Resolution: dropHour, After: series.DayMillis}}
 	o.HasUnflushed = func(ctx context.Context, t series.Tenant, partition string, minT, maxT int64) (bool, error) {
-		if paused.announced {
-			paused.announced = false
+		if paused.announced.Swap(false) {
 			r.reach(beforeLooking)
 			defer r.reach(afterLooking)
 		}
