@@ -182,9 +182,25 @@ func (w *pairWorld) repair() {
 	}
 }
 
+// diedUnmeasured reports whether the elected replica died before a restarted node could measure its scrape interval. The
+// failover then assumes the longest interval, five minutes, while the standby keeps its samples.
+func (w *pairWorld) diedUnmeasured() bool {
+	for _, e := range w.catalog.elected {
+		for i, r := range w.pair {
+			if r.dead && e.Elected == fmt.Sprint(i) && e.Report.Interval == 0 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // settle ends all faults, and checks that the replicas catch up and that exactly one of them is stored afterwards.
 func (w *pairWorld) settle() {
 	w.repair()
+	if w.diedUnmeasured() {
+		w.run(300)
+	}
 	w.run(w.second() + 120)
 	for i, r := range w.pair {
 		if !r.dead && r.next < w.second()-1 {
