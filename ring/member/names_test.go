@@ -34,15 +34,29 @@ func join(t *testing.T, c *catalog.Catalog, name, identity string) *Member {
 	return m
 }
 
+// impatientCatalog stops a node once it has looked up how long it must wait for a lease.
+type impatientCatalog struct {
+	*catalog.Catalog
+	lease string
+	stop  func()
+}
+
+func (c impatientCatalog) Descriptions(ctx context.Context, prefix string, ago time.Duration) ([]catalog.Description, error) {
+	if prefix == c.lease {
+		defer c.stop()
+	}
+	return c.Catalog.Descriptions(ctx, prefix, ago)
+}
+
 // A name is one node's; who is told to stop frees it, and who was killed is followed by
 // a process on the same directory.
 func TestNames(t *testing.T) {
 	t.Parallel()
 	c := catalogAt(t, catalogtest.Path(t))
 	killed := join(t, c, "a", "a-1")
-	waiting, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	waiting, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	if _, err := Join(waiting, c, Options{Name: "a", ID: "a-2", Compacts: true}); !errors.Is(err, catalog.ErrHeld) {
+	if _, err := Join(waiting, impatientCatalog{c, NamePrefix + "a", cancel}, Options{Name: "a", ID: "a-2", Compacts: true}); !errors.Is(err, catalog.ErrHeld) {
 		t.Errorf("a second node of the name: %v", err)
 	}
 	renewed := make(chan error, 1)
