@@ -39,6 +39,27 @@ func TestMetamorphicRecoveryShared(t *testing.T) {
 	runRecoveries(t, tier.Size[uint64](1, 2, 10), storagetest.StartS3(t), storagetest.SharedPostgres(t))
 }
 
+// After a migration to PostgreSQL and a restore without it, the WAL has its first name again, and repeats its segment numbers.
+func TestRestoreAfterMigration(t *testing.T) {
+	tier.In(t, tier.Normal)
+	t.Parallel()
+	r := &recovery{location: t.TempDir(), objects: storagetest.StartS3(t), databases: storagetest.SharedPostgres(t), seed: seed.For(t), tenants: map[string]string{}}
+	t.Cleanup(func() { r.dropDatabases(t) })
+	r.history = newHistory(t, r.seed, r.settings())
+	flushSome := func() {
+		for range 3 {
+			r.send()
+			r.flush()
+			r.check()
+		}
+	}
+	flushSome()
+	r.migrate()
+	r.continuousPoint()
+	r.restoreInto(r.points[0], false)
+	flushSome()
+}
+
 func runRecoveries(t *testing.T, count uint64, objects *storagetest.S3, databases *storagetest.Databases) {
 	first := seed.For(t)
 	for n := first; n < first+count; n++ {
@@ -252,10 +273,12 @@ func (r *recovery) resume() {
 
 func (r *recovery) restore() { r.restoreTo(r.points[r.rng.IntN(len(r.points))]) }
 
-func (r *recovery) restoreTo(s savedState) {
+func (r *recovery) restoreTo(s savedState) { r.restoreInto(s, r.databases != nil && r.rng.IntN(3) > 0) }
+
+func (r *recovery) restoreInto(s savedState, shared bool) {
 	r.process.kill()
 	r.removeData("")
-	r.place(r.databases != nil && r.rng.IntN(3) > 0)
+	r.place(shared)
 	r.writeConfig()
 	at := "--at=" + s.at.Format(backup.TimeLayout)
 	r.note("restore %s, shared: %v", at, r.catalog != "")

@@ -253,7 +253,29 @@ func (w *edition) done(ctx context.Context, t *transaction) (bool, error) {
 	case err != nil:
 		return false, fmt.Errorf("look up commit token: %w", err)
 	}
+	if stale, err := w.dropStaleToken(ctx, t); stale || err != nil {
+		return false, err
+	}
 	w.Repeated, w.Change = true, Change{Version: version}
+	return true, nil
+}
+
+// dropStaleToken removes the token of a flush if it was committed by an earlier WAL of the same name. A migration leaves
+// such tokens, and a restore can then start a WAL that repeats their numbers.
+//
+// A flush moves the WAL position to its segment in the transaction that stores its token. If the position is still
+// before that segment, this flush has not been committed, and calling it a repetition would discard its samples.
+func (w *edition) dropStaleToken(ctx context.Context, t *transaction) (stale bool, err error) {
+	if w.edit.Flush == nil || w.edit.WAL == nil {
+		return false, nil
+	}
+	position, err := readPosition(ctx, t, w.edit.WAL.Node)
+	if err != nil || position >= w.edit.Flush.Segment {
+		return false, err
+	}
+	if _, err := t.Exec(ctx, `DELETE FROM commits WHERE token = ?`, w.edit.Token); err != nil {
+		return false, fmt.Errorf("delete stale commit token: %w", err)
+	}
 	return true, nil
 }
 

@@ -4,7 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"testing"
+
+	"herringbone/storage/catalog/db"
+	"herringbone/storage/manifest"
+	"herringbone/storage/storagetest"
 )
 
 // TestCopyReusesAWALName: a catalog that was restored or rebuilt under another node name still knows the
@@ -51,5 +56,38 @@ func TestCopyReusesAWALName(t *testing.T) {
 			flush(c, "old", want+1)
 		}
 		check(c.Close())
+	}
+}
+
+// A migration takes the position from a WAL's name but leaves its tokens. They must not swallow the flushes of a later WAL of that name.
+func TestFlushWithTheTokenOfAnEarlierWAL(t *testing.T) {
+	for name, database := range map[string]func(testing.TB) string{"SQLite": sqlitePath, "PostgreSQL": storagetest.Database} {
+		t.Run(name, func(t *testing.T) {
+			r, c := newLogRig(t, database(t))
+			flush := func(file string, segment, position uint64) {
+				t.Helper()
+				r.clock.Add(1)
+				commitAll(t, c, r.upload(Edit{
+					Token: fmt.Sprint("flush/node/", segment), Add: []File{sampleFile(file, 1)},
+					WAL: &WALPosition{Node: "node", Segment: position}, Flush: &manifest.Flush{Segment: segment},
+				}))
+			}
+			flush("a", 1, 1)
+			flush("b", 2, 2)
+			r.must(c.journal.Write(t.Context(), db.LogFirst, func(tx *transaction) error { return rename(t.Context(), tx, "node", "shared") }))
+			flush("c", 1, 1)
+			flush("d", 2, 2)
+			wantFiles(t, c, 4)
+
+			flush("repeated", 2, 2)
+			flush("repeated-later", 2, 5)
+			wantFiles(t, c, 4)
+
+			recovered, err := r.open(database(t), r.options())
+			r.must(err)
+			if got, want := r.durable(recovered), r.durable(c); !slices.Equal(got, want) {
+				t.Errorf("the log gives\n%q, want\n%q", got, want)
+			}
+		})
 	}
 }
