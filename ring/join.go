@@ -42,8 +42,10 @@ func (r *Ring) enter(ctx context.Context) error {
 	tries := work.Retry{What: "joining the cluster", First: time.Second, Most: 5 * time.Second, Log: r.log}
 	for {
 		err := r.join(ctx)
-		if !errors.Is(err, series.ErrOverload) { // Retry only if the database is down again, or too busy to respond in time.
+		if err == nil {
 			tries.Succeeded()
+		}
+		if !errors.Is(err, series.ErrOverload) { // Retry only if the database is down again, or too busy to respond in time.
 			return err
 		}
 		if work.Sleep(ctx, tries.Failed(err)) != nil {

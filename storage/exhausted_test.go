@@ -211,6 +211,37 @@ func TestStoreOpensOnAFullDisk(t *testing.T) {
 	})
 }
 
+// A stop in the middle of a failing flush must not suggest that the samples are safe.
+func TestInterruptedFlushIsNoSuccess(t *testing.T) {
+	var log bytes.Buffer
+	fs := fsystest.NewCrash()
+	r := &rig{t: t, fs: fs, dir: catalogtest.Dir(t), opts: DefaultOptions(), log: slog.New(slog.NewTextHandler(&log, nil))}
+	r.opts.Dir, r.opts.FlushInterval = r.dir, time.Millisecond
+	mirror(t, fs, r.dir)
+	r.open()
+	defer r.close()
+	r.append(floats("m", 1000))
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	tries := 0
+	fs.SetHook(func(op fsystest.Op) error {
+		if op.Kind != fsystest.Create || !strings.Contains(op.Name, "/objects/") {
+			return nil
+		}
+		if tries++; tries == 2 {
+			cancel()
+		}
+		return syscall.ENOSPC
+	})
+	if err := r.store.Run(ctx); err != nil {
+		t.Error(err)
+	}
+	fs.SetHook(nil)
+	if text := log.String(); !strings.Contains(text, "flush failed") || strings.Contains(text, "succeeded") {
+		t.Errorf("log:\n%s", text)
+	}
+}
+
 // A flush that fails is tried again after growing pauses, however many writes wait for
 // it; the log says it once in ten minutes, and once that it is over.
 func TestFailedFlushesPause(t *testing.T) {

@@ -46,7 +46,7 @@ func (s *Store) Run(ctx context.Context) error {
 		if err != nil && ctx.Err() == nil {
 			s.metrics.flushFailures.Inc()
 			pause, wake = tries.Failed(err), nil
-		} else {
+		} else if err == nil {
 			tries.Succeeded()
 		}
 		s.maintain(ctx)

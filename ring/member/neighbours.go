@@ -228,7 +228,7 @@ func (m *Member) AnswerNeighbours(ctx context.Context, log *slog.Logger, do answ
 		var again <-chan time.Time
 		if err := m.answer(ctx, do); err != nil && ctx.Err() == nil {
 			again = time.After(tries.Failed(err))
-		} else {
+		} else if err == nil {
 			tries.Succeeded()
 		}
 		select {
