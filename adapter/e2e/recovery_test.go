@@ -39,13 +39,39 @@ func TestMetamorphicRecoveryShared(t *testing.T) {
 	runRecoveries(t, tier.Size[uint64](1, 2, 10), storagetest.StartS3(t), storagetest.SharedPostgres(t))
 }
 
+// newEmbeddedRecovery returns a store with the embedded catalog that can migrate.
+func newEmbeddedRecovery(t *testing.T) *recovery {
+	r := &recovery{location: t.TempDir(), objects: storagetest.StartS3(t), databases: storagetest.SharedPostgres(t), seed: seed.For(t), tenants: map[string]string{}}
+	t.Cleanup(func() { r.dropDatabases(t) })
+	r.history = newHistory(t, r.seed, r.settings())
+	return r
+}
+
+// After a restore into PostgreSQL and a rebuild without it, the WAL gets the name of the one that was backed up. What
+// the backup says about that one must not make the new segments count as flushed.
+func TestRebuildAfterRestore(t *testing.T) {
+	tier.In(t, tier.Normal)
+	t.Parallel()
+	r := newEmbeddedRecovery(t)
+	r.send()
+	r.migrate()
+	r.migrate()
+	r.continuousPoint()
+	r.restoreInto(r.points[0], true)
+	r.send()
+	r.process.kill()
+	r.catalog = ""
+	r.writeConfig()
+	r.command("catalog", "rebuild")
+	r.resume()
+	r.check()
+}
+
 // After a migration to PostgreSQL and a restore without it, the WAL has its first name again, and repeats its segment numbers.
 func TestRestoreAfterMigration(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
-	r := &recovery{location: t.TempDir(), objects: storagetest.StartS3(t), databases: storagetest.SharedPostgres(t), seed: seed.For(t), tenants: map[string]string{}}
-	t.Cleanup(func() { r.dropDatabases(t) })
-	r.history = newHistory(t, r.seed, r.settings())
+	r := newEmbeddedRecovery(t)
 	flushSome := func() {
 		for range 3 {
 			r.send()

@@ -161,13 +161,13 @@ func openTransfer(ctx context.Context, cfg config.Config, dir string) (*catalog.
 var errOccupied = series.Errorf(catalog.ErrOccupied, "the database in catalog.url already contains a catalog, which this command does not overwrite: "+
 	"stop all nodes and set catalog.url to an empty database on each of them")
 
-// copyToServer copies a catalog from a file to the configured database, which must be empty.
-func copyToServer(ctx context.Context, cfg config.Config, path, name string) (err error) {
+// copyToServer copies a catalog from a file to the configured database, which must be empty, and renames one WAL.
+func copyToServer(ctx context.Context, cfg config.Config, path, oldName, name string) (err error) {
 	url, err := cfg.Catalog.Connection()
 	if err != nil {
 		return err
 	}
-	from, err := catalog.OpenSQLiteCopy(ctx, path, name)
+	from, err := catalog.OpenSQLiteCopy(ctx, path, oldName)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"herringbone/adapter/config"
 	"herringbone/adapter/datadir"
 	"herringbone/internal/fsys"
+	"herringbone/storage"
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
@@ -49,13 +50,16 @@ func Restore(ctx context.Context, cfg config.Config, dir string, s *backup.Snaps
 		if err := datadir.ResetModeFile(dir, !cfg.Catalog.Embedded()); err != nil { // A start with the other kind of catalog is then refused.
 			return err
 		}
-		return installCatalog(ctx, cfg, dir, path)
+		// As in a migration, the embedded WAL's position passes to this node. Left under its name, it would apply to
+		// this node's new segments after a later rebuild with SQLite, and they would count as flushed.
+		return installCatalog(ctx, cfg, dir, path, storage.DefaultOptions().Node)
 	}
 	return s.Restore(ctx, t)
 }
 
-// installCatalog makes the SQLite database at path the configured catalog, and removes the file.
-func installCatalog(ctx context.Context, cfg config.Config, dir, path string) error {
+// installCatalog makes the SQLite database at path the configured catalog, and removes the file. The WAL that the
+// database calls walName becomes that of this node.
+func installCatalog(ctx context.Context, cfg config.Config, dir, path, walName string) error {
 	if cfg.Catalog.Embedded() {
 		return errors.Join(catalog.MoveSQLite(path, filepath.Join(dir, datadir.CatalogName)), fsys.OS.SyncDir(dir))
 	}
@@ -63,7 +67,7 @@ func installCatalog(ctx context.Context, cfg config.Config, dir, path string) er
 	if err != nil {
 		return err
 	}
-	if err := copyToServer(ctx, cfg, path, name); err != nil {
+	if err := copyToServer(ctx, cfg, path, walName, name); err != nil {
 		return err
 	}
 	return catalog.MoveSQLite(path, "")

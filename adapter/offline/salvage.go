@@ -71,7 +71,7 @@ func (r *Rebuilt) salvage(ctx context.Context, cfg config.Config, dir string, op
 	if err != nil {
 		return err
 	}
-	return installCatalog(ctx, cfg, dir, made)
+	return installCatalog(ctx, cfg, dir, made, o.Node)
 }
 
 const salvagedWithoutWAL = "the catalog was salvaged into a data directory without a WAL"

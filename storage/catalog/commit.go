@@ -243,7 +243,7 @@ type edition struct {
 	edit *Edit
 }
 
-// done reports whether the token was committed before.
+// done reports whether the edit was committed before. It removes a token that only seems to say so: see dropStaleToken.
 func (w *edition) done(ctx context.Context, t *transaction) (bool, error) {
 	var version int64
 	err := t.QueryRow(ctx, `SELECT version, committed_at FROM commits WHERE token = ?`, w.edit.Token).Scan(&version, &w.At)
