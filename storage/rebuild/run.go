@@ -2,6 +2,7 @@ package rebuild
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"math"
@@ -203,7 +204,7 @@ func advance(ctx context.Context, c *catalog.Catalog, files fsys.FS, dir, log st
 	if err != nil || flushed <= known {
 		return false, err
 	}
-	_, err = c.Commit(ctx, manifest.Edit{Token: fmt.Sprintf("log/%s/%d", log, flushed), WAL: &manifest.WALPosition{Node: log, Segment: flushed}})
+	_, err = c.Commit(ctx, manifest.Edit{Token: "log/" + rand.Text(), WAL: &manifest.WALPosition{Node: log, Segment: flushed}})
 	return err == nil, err
 }
 
