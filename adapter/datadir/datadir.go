@@ -247,6 +247,9 @@ func nodeIdentity(cfg config.Config, dir string) (string, error) {
 	return name + "-" + id, nil
 }
 
+// ForgetIdentity gives a data directory a new ID at its next use of a shared catalog.
+func ForgetIdentity(dir string) error { return removeMarker(dir, identityName) }
+
 // CheckExists returns an error unless a node has run on the data directory with the
 // configured catalog. A wrong path must not create a directory, nor an empty catalog in one.
 func CheckExists(cfg config.Config, dir string) error {

@@ -54,13 +54,46 @@ func TestRebuildAfterRestore(t *testing.T) {
 	t.Parallel()
 	r := newEmbeddedRecovery(t)
 	r.send()
-	r.migrate()
+	r.migrate() // There and back, so that no record of a flush tells the segments of the two WALs apart.
 	r.migrate()
 	r.continuousPoint()
 	r.restoreInto(r.points[0], true)
 	r.send()
 	r.process.kill()
 	r.catalog = ""
+	r.writeConfig()
+	r.command("catalog", "rebuild")
+	r.resume()
+	r.check()
+}
+
+// The same in the other direction, in a directory that has kept the ID by which PostgreSQL knew its WAL.
+func TestRebuildAfterRestoreWithOldNodeID(t *testing.T) {
+	tier.In(t, tier.Normal)
+	t.Parallel()
+	r := newEmbeddedRecovery(t)
+	r.send()
+	for range 3 {
+		r.migrate()
+	}
+	r.continuousPoint()
+	r.process.kill()
+	idFile := filepath.Join(r.dir, "node-id")
+	id, err := os.ReadFile(idFile)
+	r.removeData("")
+	if err := errors.Join(err, os.WriteFile(idFile, id, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	r.place(true)
+	shared := r.catalog
+	r.catalog = ""
+	r.writeConfig()
+	r.command("restore")
+	r.resume()
+	r.send()
+	r.process.kill()
+	r.removeData("catalog.db")
+	r.catalog = shared
 	r.writeConfig()
 	r.command("catalog", "rebuild")
 	r.resume()

@@ -50,15 +50,21 @@ func Restore(ctx context.Context, cfg config.Config, dir string, s *backup.Snaps
 		if err := datadir.ResetModeFile(dir, !cfg.Catalog.Embedded()); err != nil { // A start with the other kind of catalog is then refused.
 			return err
 		}
-		// As in a migration, the embedded WAL's position passes to this node. Left under its name, it would apply to
-		// this node's new segments after a later rebuild with SQLite, and they would count as flushed.
+		// A later rebuild can give this directory's WAL its name in the other kind of catalog. The backup must have no
+		// position for that name, or new segments would count as flushed. So a name in PostgreSQL is given up, and the
+		// position of the embedded WAL passes to this node, as in a migration.
+		if cfg.Catalog.Embedded() {
+			if err := datadir.ForgetIdentity(dir); err != nil {
+				return err
+			}
+		}
 		return installCatalog(ctx, cfg, dir, path, storage.DefaultOptions().Node)
 	}
 	return s.Restore(ctx, t)
 }
 
-// installCatalog makes the SQLite database at path the configured catalog, and removes the file. The WAL that the
-// database calls walName becomes that of this node.
+// installCatalog makes the SQLite database at path the configured catalog, and removes the file. In PostgreSQL, the
+// WAL that the file calls walName gets the name of this node.
 func installCatalog(ctx context.Context, cfg config.Config, dir, path, walName string) error {
 	if cfg.Catalog.Embedded() {
 		return errors.Join(catalog.MoveSQLite(path, filepath.Join(dir, datadir.CatalogName)), fsys.OS.SyncDir(dir))
