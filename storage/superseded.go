@@ -94,7 +94,9 @@ func (s *Store) keepUnflushed(ctx context.Context, segment uint64, frames map[ui
 	if !s.ownLog() && missedFrames(flushes, segment, frames) {
 		s.gaps.open(AllTenants, s.now())
 	}
-	if !flushes.Identifies(segment) {
+	// Without a record, the position of a private WAL proves nothing: after rebuilds with different kinds of catalog, it
+	// can be that of another WAL with the same name.
+	if !flushes.Identifies(segment) && !s.ownLog() {
 		return nil
 	}
 	if frames == nil {

@@ -14,6 +14,7 @@ import (
 	"herringbone/internal/fsys/fsystest"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/manifest"
 	"herringbone/storage/oldwal"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
@@ -135,6 +136,16 @@ func TestRevertedDisk(t *testing.T) {
 			r.want(0, 2, float64(3+i))
 		}
 	}
+}
+
+// A rebuilt catalog can have the position of another WAL with the same name, and no record of its flushes.
+func TestSegmentWithoutARecordIsSetAside(t *testing.T) {
+	r := newRevertible(t)
+	r.write(1, 1)
+	_, err := r.catalog.Commit(t.Context(), manifest.Edit{Token: "other", WAL: &manifest.WALPosition{Node: r.logName(), Segment: 7}})
+	r.must(err)
+	r.start(r.opts.Dir)
+	r.want(1)
 }
 
 // The store continues from an early snapshot, and then the original disk returns.
