@@ -21,7 +21,8 @@ import (
 // Commit applies e whole and returns a snapshot that contains it. After a nil
 // error e is durable, and every Snapshot taken later contains it.
 //
-// An edit whose token was committed before changes nothing and succeeds.
+// An edit whose token was committed before changes nothing and succeeds. For a flush, a token of an earlier WAL with the
+// same name does not count.
 //
 // Errors: ErrConflict and any other series.ErrInvalid, such as what Validate
 // finds, and ErrUnchanged mean that nothing was written. Any other error means that
@@ -167,7 +168,7 @@ func (c *Catalog) receipts(ctx context.Context, where string, args ...any) ([]To
 }
 
 // writeEdit writes an edit into the tables, within a transaction that the caller commits.
-// An edit whose token was committed before changes nothing. After an error the
+// An edit that was committed before changes nothing. After an error the
 // transaction must not be committed.
 func writeEdit(ctx context.Context, t *transaction, e *Edit, s commitSettings) (commitOutcome, error) {
 	w := edition{edit: e, commitSettings: s}

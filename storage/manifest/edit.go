@@ -24,7 +24,7 @@ var ErrUnchanged = errors.New("the catalog is unchanged")
 
 // Edit is one change of the catalog, applied whole or not at all.
 type Edit struct {
-	// Token names the edit. Committing a token again changes nothing, so whoever
+	// Token names the edit. Committing an edit again changes nothing, so whoever
 	// does not know how a commit ended repeats it with the same token.
 	Token  string
 	Add    []File
