@@ -523,8 +523,8 @@ func (m *lifecycleModel) expireBySize() {
 			l.Cutoff = noCutoff
 		}
 		m.cutoff[scope] = l.Cutoff
-		recent := m.now.Add(-modelLateness).UnixMilli()
-		if kept := m.bytesAfter(scope, l.Cutoff); limited && l.WaitUntil == 0 && l.Cutoff < recent && kept > limit*91/100 {
+		tooYoungToExpire := m.bytesAfter(scope, m.now.Add(-modelLateness).UnixMilli())
+		if kept := m.bytesAfter(scope, l.Cutoff); limited && l.WaitUntil == 0 && kept > max(tooYoungToExpire, limit*91/100) {
 			m.t.Fatalf("%s retains %d bytes under a limit of %d", scopeName(scope), kept, limit)
 		}
 		if l.Cutoff <= before {
