@@ -276,7 +276,7 @@ RACEENV = $(INTEGRATIONENV) HERRINGBONE_LDFLAGS='-s $(FAST_LINK)' GORACE=atexit_
 	GOFLAGS="$$GOFLAGS -race '-gcflags=all=-dwarf=false -d=checkptr=0' -gcflags=herringbone/...=-dwarf=false \
 	$(foreach module,modernc.org/libc modernc.org/sqlite/lib,'-gcflags=$(module)/...=-dwarf=false -d=checkptr=0 -race=false')"
 
-# Without PKG, make race tests the packages with the most concurrency. make long-race covers the others.
+# Without PKG, make race tests the packages with the most concurrency. make long covers the others.
 RACE_PACKAGES := ./adapter/e2e ./ring ./rules ./storage ./storage/catalog ./storage/head ./storage/wal ./promql/engine ./internal/work
 
 race: integration-tools
@@ -308,7 +308,7 @@ fuzz:
 # For a nightly run or before a release. Each part can run alone, and must stay under an hour on 2 cores.
 # A part in LONG_TIERS runs the tests that declare its tier (see internal/tier).
 LONG_TIERS   := long-model long-downsampling long-cluster long-load long-year long-release long-arm64 long-sso long-interop long-kubernetes
-LONG_TARGETS := long-unit long-sql long-compactor long-race long-fuzz $(LONG_TIERS)
+LONG_TARGETS := long-unit long-sql long-compactor long-race long-race-sql long-race-compactor long-fuzz $(LONG_TIERS)
 
 .PHONY: $(LONG_TARGETS) release-tools sso-tools
 long: $(LONG_TARGETS)
@@ -325,18 +325,19 @@ long-arm64: integration-packages emulator
 
 WITHOUT_E2E = $$($(GO) list -tags '$(tags)' $(PKG) | grep -v /e2e$$)
 
-# The unit tier has three parts, which divide its packages by these patterns.
+# The unit tier and the race detector each have three parts, which divide the packages by these patterns.
 SQL_PACKAGES       := ^herringbone/(sql|adapter/sqlrows)(/|$$)
 COMPACTOR_PACKAGES := ^herringbone/(compactor|bench/simulate)(/|$$)
 
-long-sql:       SELECT := -e '$(SQL_PACKAGES)'
-long-compactor: SELECT := -e '$(COMPACTOR_PACKAGES)'
-long-unit:      SELECT := -v -e '$(SQL_PACKAGES)' -e '$(COMPACTOR_PACKAGES)'
+long-sql long-race-sql:             SELECT := -e '$(SQL_PACKAGES)'
+long-compactor long-race-compactor: SELECT := -e '$(COMPACTOR_PACKAGES)'
+long-unit long-race:                SELECT := -v -e '$(SQL_PACKAGES)' -e '$(COMPACTOR_PACKAGES)'
+
 long-unit long-sql long-compactor: integration-tools
 	TIER=unit $(INTEGRATIONENV) $(GOTEST) $$(echo "$(WITHOUT_E2E)" | grep -E $(SELECT))
 
-long-race: integration-tools
-	TIER=normal $(RACEENV) $(GOTEST) $(WITHOUT_E2E)
+long-race long-race-sql long-race-compactor: integration-tools
+	TIER=normal $(RACEENV) $(GOTEST) $$(echo "$(WITHOUT_E2E)" | grep -E $(SELECT))
 
 long-fuzz:
 	$(MAKE) fuzz FUZZTIME=50000x
