@@ -23,7 +23,8 @@ STATIC_LDFLAGS  = -s -w -linkmode=external "-extldflags=$(LINK_$(ARCHITECTURE))"
 ARCHITECTURE   ?= $(NATIVE)
 
 # The real Prometheus that the tests run beside ours: built once per version of
-# the module, outside the repository.
+# the module, outside the repository. The module in CLIENTS requires it, and the other real clients.
+CLIENTS            := adapter/e2e/clients
 CACHE              ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/herringbone
 PROMETHEUS_VERSION := $(shell $(GO) list -m -f '{{.Version}}' github.com/prometheus/prometheus)
 PROMETHEUS         := $(CACHE)/prometheus-$(PROMETHEUS_VERSION)
@@ -211,6 +212,7 @@ integration-tools: integration-packages prometheus promtool versitygw gcs helm a
 downloads: integration-packages helm azurite $(GOLANGCI) $(CHECK_PYTHON)/requirements.txt adapter/page/node_modules/.package-lock.json
 	$(GO) list -tags '$(tags)' -deps -test ./... >/dev/null
 	$(GO) -C deploy/packages mod download
+	$(GO) -C $(CLIENTS) list -tags '$(tags)' -deps . >/dev/null
 
 compiled-tools: gotestsum prometheus promtool versitygw gcs
 
@@ -459,14 +461,15 @@ $(NODE_EXPORTER):
 bench-synthetic: build prometheus victoriametrics
 	./bin/herringbone bench compare --prometheus $(PROMETHEUS) --victoria-metrics $(VICTORIAMETRICS) $(BENCHFLAGS)
 
+MODULES := . deploy/packages $(CLIENTS)
+
 # Formatting and go.mod. go vet runs as part of make lint.
 check:
 	@out=$$(gofmt -l .) || exit 1; [ -z "$$out" ] || { echo "not formatted with gofmt:"; echo "$$out"; exit 1; }
-	$(GO) mod tidy -diff
-	$(GO) -C deploy/packages mod tidy -diff
+	for module in $(MODULES); do $(GO) -C $$module mod tidy -diff || exit 1; done
 
 lint: lint-python $(GOLANGCI)
-	.ci/lint $(GOLANGCI) '$(tags)' . deploy/packages
+	.ci/lint $(GOLANGCI) '$(tags)' $(MODULES)
 
 .PHONY: lint-python types-python
 lint-python: $(CHECK_PYTHON)/requirements.txt
@@ -501,20 +504,13 @@ types-python: $(CHECK_PYTHON)/requirements.txt
 	cd bench && $(CHECK_PYTHON)/bin/mypy --strict --cache-dir=/dev/null harness interfaces
 
 prometheus: $(PROMETHEUS)
-
-$(PROMETHEUS):
-	@mkdir -p $(CACHE)
-	$(GO) build -ldflags=-s -tags 'remove_all_sd,$(tags)' -o $@.new github.com/prometheus/prometheus/cmd/prometheus
-	mv $@.new $@
-
 promtool: $(PROMTOOL)
 
-# It needs a module that nothing else here does: a copy of go.mod names it.
-$(PROMTOOL):
+$(PROMETHEUS): COMMAND := prometheus
+$(PROMTOOL): COMMAND := promtool
+$(PROMETHEUS) $(PROMTOOL):
 	@mkdir -p $(CACHE)
-	cp go.mod $@.mod && cp go.sum $@.sum
-	$(GO) build -mod=mod -modfile=$@.mod -ldflags=-s -tags 'remove_all_sd,$(tags)' -o $@.new github.com/prometheus/prometheus/cmd/promtool
-	rm $@.mod $@.sum
+	$(GO) -C $(CLIENTS) build -ldflags=-s -tags 'remove_all_sd,$(tags)' -o $@.new github.com/prometheus/prometheus/cmd/$(COMMAND)
 	mv $@.new $@
 
 victoriametrics: $(VICTORIAMETRICS)

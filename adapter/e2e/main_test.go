@@ -72,11 +72,8 @@ func benchCommand(t *testing.T, args ...string) *exec.Cmd {
 
 // buildOurs builds a program as the Makefile says: for packages, or for this machine alone.
 func buildOurs(out, pkg string) error {
-	return goBuild(out, os.Getenv("HERRINGBONE_TAGS"), pkg, "-ldflags", "-w "+os.Getenv("HERRINGBONE_LDFLAGS")) // Links faster without DWARF.
-}
-
-func goBuild(out, tags, pkg string, flags ...string) error {
-	text, err := exec.Command("go", append(append([]string{"build", "-tags", tags, "-o", out}, flags...), pkg)...).CombinedOutput()
+	flags := "-w " + os.Getenv("HERRINGBONE_LDFLAGS") // Links faster without DWARF.
+	text, err := exec.Command("go", "build", "-tags", os.Getenv("HERRINGBONE_TAGS"), "-o", out, "-ldflags", flags, pkg).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("build %s: %w\n%s", pkg, err, text)
 	}
@@ -84,34 +81,14 @@ func goBuild(out, tags, pkg string, flags ...string) error {
 }
 
 var (
-	findPrometheus = sync.OnceValues(func() (string, error) {
-		return findTool("HERRINGBONE_PROMETHEUS", "prometheus", func(out string) error {
-			return goBuild(out, "remove_all_sd", "github.com/prometheus/prometheus/cmd/prometheus")
-		})
-	})
-	findHelm = sync.OnceValues(func() (string, error) {
-		return findTool("HERRINGBONE_HELM", "helm", func(out string) error {
-			text, err := exec.Command("make", "-C", "../..", "helm", "HELM="+out).CombinedOutput()
-			if err != nil {
-				return fmt.Errorf("make helm: %w\n%s", err, text)
-			}
-			return nil
-		})
-	})
-	findPromtool = sync.OnceValues(func() (string, error) {
-		return findTool("HERRINGBONE_PROMTOOL", "promtool", func(out string) error {
-			text, err := exec.Command("make", "-C", "../..", "promtool", "PROMTOOL="+out).CombinedOutput()
-			if err != nil {
-				return fmt.Errorf("make promtool: %w\n%s", err, text)
-			}
-			return nil
-		})
-	})
+	findPrometheus = sync.OnceValues(func() (string, error) { return findTool("HERRINGBONE_PROMETHEUS", "prometheus") })
+	findHelm       = sync.OnceValues(func() (string, error) { return findTool("HERRINGBONE_HELM", "helm") })
+	findPromtool   = sync.OnceValues(func() (string, error) { return findTool("HERRINGBONE_PROMTOOL", "promtool") })
 )
 
 // findTool returns a program of the module's version of Prometheus: the one that the
 // environment names, or one that is built once and kept outside the repository.
-func findTool(env, tool string, build func(out string) error) (string, error) {
+func findTool(env, tool string) (string, error) {
 	if name := os.Getenv(env); name != "" {
 		return name, nil
 	}
@@ -133,8 +110,8 @@ func findTool(env, tool string, build func(out string) error) (string, error) {
 	}
 	// Built beside and renamed, so that a run that is broken off leaves no half of one.
 	beside := fmt.Sprintf("%s.%d", name, os.Getpid())
-	if err := build(beside); err != nil {
-		return "", err
+	if text, err := exec.Command("make", "-C", "../..", tool, strings.ToUpper(tool)+"="+beside).CombinedOutput(); err != nil {
+		return "", fmt.Errorf("make %s: %w\n%s", tool, err, text)
 	}
 	return name, os.Rename(beside, name)
 }
