@@ -33,6 +33,7 @@ func (a *API) upstream(registry features.Collector) *apiv1.API {
 		searchOff, searchLimit = false, 0
 		agent, costOff         = false, false
 		writeOff, otlpOff      = false, false
+		noDefaultTimeRange     = 0
 	)
 	return apiv1.NewAPI(
 		upstreamEngine{a.engine},
@@ -68,6 +69,7 @@ func (a *API) upstream(registry features.Collector) *apiv1.API {
 		apiv1.OpenAPIOptions{IncludePaths: []string{"none"}}, // See serveOpenAPI.
 		a.parser,
 		costOff, a.opts.Timeout,
+		noDefaultTimeRange,
 	)
 }
 
