@@ -25,11 +25,11 @@ func TestOfficialClient(t *testing.T) {
 	}
 	for range 50 {
 		one := randomOne(rng)
-		_, err := client.Write(t.Context(), remoteapi.WriteV1MessageType, one)
+		_, err := client.Write(t.Context(), remoteapi.WriteV1MessageType, remoteapi.WriteModeNone, one)
 		expectAnswer(t, err, reread(t, one, &prompb.WriteRequest{}, newOracle().one), versionOne, sink)
 
 		two := randomTwo(rng)
-		stats, err := client.Write(t.Context(), remoteapi.WriteV2MessageType, two)
+		stats, err := client.Write(t.Context(), remoteapi.WriteV2MessageType, remoteapi.WriteModeNone, two)
 		want := reread(t, two, &writev2.Request{}, newOracle().two)
 		expectAnswer(t, err, want, versionTwo, sink)
 		if n := goodLines(want, " sample("); stats.Samples != n {

@@ -90,7 +90,7 @@ func Read(t testing.TB, metadata []byte, get func(path string) []byte) Table {
 	}
 	for _, e := range data {
 		f, deleted := e.DataFile(), map[int64]bool{}
-		if d := deletes[f.FilePath()]; d != nil && d.SequenceNum() >= e.SequenceNum() {
+		if d := deletes[f.FilePath()]; d != nil && d.DataSequenceNumber() >= e.DataSequenceNumber() {
 			deleted = readDeletes(t, d.DataFile(), f, open(d.DataFile().FilePath(), d.DataFile().FileSizeBytes()))
 		}
 		table.DataFiles = append(table.DataFiles, f.FilePath())
