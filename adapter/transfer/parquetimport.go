@@ -19,11 +19,13 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/apache/arrow-go/v18/parquet/file"
 	"github.com/apache/arrow-go/v18/parquet/pqarrow"
+	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 
 	"herringbone/remote/table"
 	"herringbone/storage/block/encoding"
+	"herringbone/storage/series"
 )
 
 // ParquetFile is a Parquet file as a source of the table importer.
@@ -305,10 +307,17 @@ func (p *ParquetFile) readOwnColumns(i int, row *table.Row) {
 	}
 	if has(p.histogram) {
 		h, err := encoding.ParseHistogram([]byte(text(p.batch[p.histogram], i)), 0, 0)
+		if hasNaNThreshold(h) { // The node would never see it, because series.EncodedHistogram reads it as 0.
+			err = histogram.ErrHistogramZeroThresholdNaN
+		}
 		row.Histogram, row.Err = &h, err
 	} else if has(p.stale) && p.value >= 0 && text(p.batch[p.stale], i) == "true" {
 		row.Cells[p.value] = table.Cell{Number: math.Float64frombits(value.StaleNaN), IsNumber: true}
 	}
+}
+
+func hasNaNThreshold(h series.Histogram) bool {
+	return h.H != nil && math.IsNaN(h.H.ZeroThreshold) || h.FH != nil && math.IsNaN(h.FH.ZeroThreshold)
 }
 
 // isNull also covers arrays of the null type, which have no validity bitmap.

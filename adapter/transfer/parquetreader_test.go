@@ -12,7 +12,9 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/parquet-go/parquet-go"
+	"github.com/prometheus/prometheus/model/histogram"
 
+	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
 
@@ -56,6 +58,36 @@ func TestUnusualParquetFiles(t *testing.T) {
 	}
 	if n, err := readParquet(t, name, emptyPage); n != 2 || err != nil {
 		t.Errorf("an empty page: %d samples, %v", n, err)
+	}
+}
+
+func TestParquetImportRejectsNaNZeroThreshold(t *testing.T) {
+	type row struct {
+		Name      string   `parquet:"__name__"`
+		Time      int64    `parquet:"time"`
+		Value     *float64 `parquet:"value"`
+		Histogram []byte   `parquet:"__histogram__"`
+	}
+	var rows []row
+	for i, h := range []series.Histogram{
+		{H: &histogram.Histogram{ZeroThreshold: math.NaN()}}, {FH: &histogram.FloatHistogram{ZeroThreshold: math.NaN()}}, {H: &histogram.Histogram{}},
+	} {
+		rows = append(rows, row{Name: "h", Time: 1769860800 + int64(i), Histogram: h.AppendEncoded(nil)})
+	}
+	name := filepath.Join(t.TempDir(), "a.parquet")
+	if err := parquet.WriteFile(name, rows); err != nil {
+		t.Fatal(err)
+	}
+	f, err := OpenParquet(t.Context(), name, tableOptions(t, ""))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var b tableBatch
+	if err := errors.Join(f.Read(&b, math.MaxInt64), f.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if len(b.Batch.Histograms) != 1 || len(b.Rejected) != 1 || b.Rejected[0].Count != 2 || !strings.Contains(b.Rejected[0].Example, "zero threshold") {
+		t.Errorf("read %d histograms, rejected %v", len(b.Batch.Histograms), b.Rejected)
 	}
 }
 

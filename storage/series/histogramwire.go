@@ -219,6 +219,11 @@ func (f *histogramFields) parse(e EncodedHistogram) bool {
 	if f.zeroThreshold == 0 && r.next(tagZeroThreshold) {
 		f.zeroThreshold = math.Float64frombits(r.fixed64())
 	}
+	// Releases up to 0.11.0 stored a threshold of NaN. Prometheus cannot add such a histogram to any other, so one sample
+	// would fail every query and rule that aggregates its metric.
+	if math.IsNaN(f.zeroThreshold) {
+		f.zeroThreshold = 0
+	}
 	return !r.bad && r.at == len(e)
 }
 

@@ -22,7 +22,7 @@ func randomList[T any](r *rand.Rand, one func() T) (list []T) {
 	return list
 }
 
-// arbitraryHistogram need not be valid, because the codec keeps every bit.
+// arbitraryHistogram need not be valid, because the codec keeps every bit, except for those that readThreshold replaces.
 func arbitraryHistogram(r *rand.Rand) series.Histogram {
 	integer := func() int64 { return int64(r.Uint64()) >> r.IntN(70) }
 	float := func() float64 {
@@ -41,6 +41,17 @@ func arbitraryHistogram(r *rand.Rand) series.Histogram {
 	f := h.ToFloat(nil)
 	f.Count, f.ZeroCount, f.PositiveBuckets, f.CustomValues = float(), float(), randomList(r, float), h.CustomValues
 	return series.Histogram{FH: f}
+}
+
+// readThreshold replaces a zero threshold of NaN, as reading a stored histogram does.
+func readThreshold(h series.Histogram) series.Histogram {
+	if h.H != nil && math.IsNaN(h.H.ZeroThreshold) {
+		h.H.ZeroThreshold = 0
+	}
+	if h.FH != nil && math.IsNaN(h.FH.ZeroThreshold) {
+		h.FH.ZeroThreshold = 0
+	}
+	return h
 }
 
 func allFields(h series.Histogram) string {
@@ -65,6 +76,7 @@ func compareWithGenerated(t *testing.T, previous, data []byte) {
 	if err != nil {
 		t.Fatalf("accepted %x: %v", data, err)
 	}
+	want = readThreshold(want)
 	if got := encoded.Decode(); allFields(got) != allFields(want) {
 		t.Fatalf("%x:\n got %s\nwant %s", data, allFields(got), allFields(want))
 	}
@@ -93,7 +105,7 @@ func TestHistogramCodecAgreesWithGeneratedCode(t *testing.T) {
 	for range tier.Size(200, 2000, 50_000) {
 		h := arbitraryHistogram(r)
 		encoded := series.EncodeHistogram(&h)
-		if err := new(series.HistogramChecker).Check(encoded); err != nil || allFields(encoded.Decode()) != allFields(h) {
+		if err := new(series.HistogramChecker).Check(encoded); err != nil || allFields(encoded.Decode()) != allFields(readThreshold(h)) {
 			t.Fatalf("%s does not survive encoding: %v", allFields(h), err)
 		}
 		data := []byte(encoded)
