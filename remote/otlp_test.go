@@ -337,6 +337,16 @@ func TestOTLPBackfill(t *testing.T) {
 		info+"-31536000000 1", info+"-31535850000 1", info+"-3750000 1", info+"-3600000 1", info+"0 1")
 }
 
+func TestOTLPTargetInfoOfIdentifyingAttributes(t *testing.T) {
+	store, r := &sampleLog{}, newOTLPRequest()
+	o := testOptions(store)
+	o.OTLP.Config.KeepIdentifyingResourceAttributes = true
+	r.resource.PutStr("service.name", "a")
+	addPoint(r.gauge("g"), 0, 2)
+	export(t, testHandler(t, o), r.Metrics, 0, "")
+	wantLines(t, store.lines, `{__name__="g", job="a"} 0 2`, `{__name__="target_info", job="a", service_name="a"} 0 1`)
+}
+
 // TestOTLPKeepsOrder checks that the later of two points in one millisecond wins, on a retry too.
 func TestOTLPKeepsOrder(t *testing.T) {
 	store := &sampleLog{}

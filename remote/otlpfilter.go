@@ -144,6 +144,7 @@ func (f *metricFilter) filter() {
 				f.reject(series.ReasonHistogram, err.Error)
 				return true
 			}
+			setDefaultZeroThreshold(p)
 			f.filterExemplars(p.Exemplars())
 			return !f.keep(p.Timestamp(), p.Attributes(), 1)
 		})
@@ -170,6 +171,22 @@ func checkExponential(p pmetric.ExponentialHistogramDataPoint) error {
 		}
 	}
 	return nil
+}
+
+// defaultZeroThreshold is the threshold of every exponential histogram that a release up to 0.11.0 has stored.
+const defaultZeroThreshold = 1e-128
+
+// setDefaultZeroThreshold gives p a threshold if its sender has set none, unless the zero bucket would then overlap another.
+// Prometheus stores 0 instead. But PromQL reads a falling threshold as a counter reset, so rate() would count all earlier
+// observations again wherever a stored series continues with 0.
+func setDefaultZeroThreshold(p pmetric.ExponentialHistogramDataPoint) {
+	overlaps := func(b pmetric.ExponentialHistogramDataPointBuckets) bool {
+		lowerBound := math.Exp2(math.Ldexp(float64(b.Offset()), -int(p.Scale())))
+		return b.BucketCounts().Len() > 0 && lowerBound < defaultZeroThreshold
+	}
+	if p.ZeroThreshold() == 0 && !overlaps(p.Positive()) && !overlaps(p.Negative()) {
+		p.SetZeroThreshold(defaultZeroThreshold)
+	}
 }
 
 // plainSamples is the number of samples that the converter makes of p.

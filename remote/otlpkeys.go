@@ -129,7 +129,7 @@ func (k *otlpKeys) appendTargetInfo(key []byte, resource pcommon.Map) (_ []byte,
 			descriptive--
 		}
 	}
-	if descriptive == 0 {
+	if descriptive == 0 && !k.config.KeepIdentifyingResourceAttributes {
 		return key, true
 	}
 	k.added = k.added[:0]

@@ -416,6 +416,15 @@ i_info 1 100
 	}
 }
 
+func TestExemplarLabelsAreUnescaped(t *testing.T) {
+	var got string
+	store := &tally{each: func(b *series.Batch) { got = b.Exemplars[0].Labels.Get("id") }}
+	body := `c_total 1 100 # {id="a\"b\\c\nd"} 1` + "\n# EOF\n"
+	if w := sendTo(testHandler(t, testOptions(store)), "/api/v1/import/prometheus", "", "", []byte(body)); w.Code != 204 || got != "a\"b\\c\nd" {
+		t.Errorf("status %d, label value %q: %s", w.Code, got, w.Body)
+	}
+}
+
 // Neither the end of a piece nor the end of a batch separates samples from their _created line.
 func TestCreatedLinesInLargeFamily(t *testing.T) {
 	const points, buckets = 500, 20
