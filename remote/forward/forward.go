@@ -85,6 +85,8 @@ func CheckReceivers(list []*promconfig.RemoteWriteConfig) error {
 		case err != nil:
 		case r.ProtobufMessage != remoteapi.WriteV1MessageType:
 			err = fmt.Errorf("protobuf_message must be %s", remoteapi.WriteV1MessageType)
+		case len(r.QueueConfig.ShardByLabels) > 0:
+			err = errors.New("queue_config.shard_by_labels is not supported, because each tenant's requests are sent in order")
 		case slices.Contains(names, nameOf(r)):
 			err = fmt.Errorf("another receiver is also named %s; give each receiver a unique name", nameOf(r))
 		}

@@ -1,0 +1,26 @@
+package forward
+
+import (
+	"strings"
+	"testing"
+
+	promconfig "github.com/prometheus/prometheus/config"
+	"go.yaml.in/yaml/v3"
+)
+
+func TestUnsupportedSettingsAreRejected(t *testing.T) {
+	for settings, want := range map[string]string{
+		"queue_config: {shard_by_labels: [job]}": "shard_by_labels",
+		"mode: stateless":                        "mode",
+		"mode: stateless, protobuf_message: io.prometheus.write.v2.Request": "protobuf_message",
+	} {
+		var list []*promconfig.RemoteWriteConfig
+		err := yaml.Unmarshal([]byte("[{url: 'http://127.0.0.1:1', "+settings+"}]"), &list)
+		if err == nil {
+			err = CheckReceivers(list)
+		}
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", settings, err)
+		}
+	}
+}
