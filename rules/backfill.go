@@ -134,7 +134,7 @@ func (b *backfill) run(ctx context.Context, first time.Time, steps int, step tim
 	before := first.Add(-step)
 	record := func(i int, v promql.Vector) error {
 		at := before.Add(time.Duration(i) * step)
-		samples, err := b.rule.eval(ctx, &evaluation{slot: at, limit: b.group.Limit, query: constant(v)})
+		samples, err := b.rule.eval(ctx, &evaluation{Settings: b.settings.Load(), slot: at, limit: b.group.Limit, query: constant(v)})
 		switch {
 		case err != nil && i > 0:
 			return series.Errorf(series.ErrInvalid, "evaluation at %s: %w", at.UTC().Format(time.RFC3339), err)

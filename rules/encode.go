@@ -40,6 +40,13 @@ type yamlRule struct {
 	KeepFiringFor model.Duration            `yaml:"keep_firing_for,omitempty"`
 	Labels        map[yamlString]yamlString `yaml:"labels,omitempty"`
 	Annotations   map[yamlString]yamlString `yaml:"annotations,omitempty"`
+	Metadata      *yamlMetadata             `yaml:"metadata,omitempty"`
+}
+
+type yamlMetadata struct {
+	Type model.MetricType `yaml:"type,omitempty"`
+	Unit yamlString       `yaml:"unit,omitempty"`
+	Help yamlString       `yaml:"help,omitempty"`
 }
 
 func encodable(g *RuleGroup) yamlGroup {
@@ -53,9 +60,13 @@ func encodable(g *RuleGroup) yamlGroup {
 	out := yamlGroup{Name: yamlString(g.Name), Interval: g.Interval, QueryOffset: g.QueryOffset, Limit: g.Limit, Labels: convert(g.Labels)}
 	out.EvaluationDelay, out.Align = g.EvaluationDelay, g.Align
 	for _, r := range g.Rules {
+		var metadata *yamlMetadata
+		if m := r.Metadata; m != nil {
+			metadata = &yamlMetadata{Type: m.Type, Unit: yamlString(m.Unit), Help: yamlString(m.Help)}
+		}
 		out.Rules = append(out.Rules, yamlRule{
 			Record: yamlString(r.Record), Alert: yamlString(r.Alert), Expr: yamlString(r.Expr), For: r.For, KeepFiringFor: r.KeepFiringFor,
-			Labels: convert(r.Labels), Annotations: convert(r.Annotations),
+			Labels: convert(r.Labels), Annotations: convert(r.Annotations), Metadata: metadata,
 		})
 	}
 	return out

@@ -69,6 +69,17 @@ type ruleDefinition struct {
 
 func (d *ruleDefinition) name() string { return d.Record + d.Alert }
 
+// withoutTypeAndUnit removes the labels that Prometheus reserves for metadata. Only a metadata block can set them.
+func withoutTypeAndUnit(ls labels.Labels) labels.Labels {
+	if !ls.Has(model.MetricTypeLabel) && !ls.Has(model.MetricUnitLabel) {
+		return ls
+	}
+	kept := ls.Map() // A labels.Builder would also drop empty values, with which a rule removes a label from its result.
+	delete(kept, model.MetricTypeLabel)
+	delete(kept, model.MetricUnitLabel)
+	return labels.FromMap(kept)
+}
+
 // MatchFiles returns the paths that match the patterns. A pattern without wildcards is returned even if there is no such file.
 func MatchFiles(patterns []string) ([]string, error) {
 	var paths []string
@@ -253,6 +264,9 @@ func expandedSize(g *RuleGroup) int64 {
 	total, shared := int64(groupOverhead), ruleOverhead+len(g.Name)+size(g.Labels)
 	for _, r := range g.Rules {
 		total += int64(shared + len(r.Record) + len(r.Alert) + len(r.Expr) + size(r.Labels) + size(r.Annotations))
+		if m := r.Metadata; m != nil {
+			total += int64(len(m.Type) + len(m.Unit) + len(m.Help))
+		}
 	}
 	return total
 }
@@ -349,6 +363,7 @@ func (g *Group) parseRule(node *yaml.Node, p parser.Parser) (d ruleDefinition, e
 	}
 	d.labels, d.annotations = promrules.FromMaps(g.Labels, d.Labels), labels.FromMap(d.Annotations)
 	d.key = d.name() + d.labels.String()
+	d.labels = withoutTypeAndUnit(d.labels)
 	if !g.fromFile { // These limits also bound the cost of Validate.
 		if len(d.name()) > maxRuleNameBytes {
 			return d, []error{fmt.Errorf("the name is longer than %d bytes", maxRuleNameBytes)}

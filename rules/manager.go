@@ -102,6 +102,9 @@ type Settings struct {
 	TenantLabel    string
 	Alerting       config.AlertingConfig
 	NamedAlerting  map[string]config.AlertingConfig // Selected by limits.Limits.Alertmanager.
+
+	// TypeAndUnitLabels makes the metadata block of a recording rule set the labels __type__ and __unit__.
+	TypeAndUnitLabels bool
 }
 
 func (s *Settings) alerting(name string) config.AlertingConfig {

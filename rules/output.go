@@ -1,9 +1,11 @@
 package rules
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/promql"
@@ -40,9 +42,21 @@ func (o *output) add(r *rule, v promql.Vector, t int64) {
 		o.append(v[i].Metric, t, &v[i])
 	}
 	o.markStale(r.written, current, t)
+	if len(v) > 0 && r.Metadata != nil {
+		o.describe(r)
+	}
 	o.results = append(o.results, result{r, current})
 	for _, name := range r.metrics() {
 		o.metrics[name] = true
+	}
+}
+
+// describe adds the metadata block of a recording rule. A backfill adds many evaluations of one rule to a batch.
+func (o *output) describe(r *rule) {
+	kind := cmp.Or(r.Metadata.Type, model.MetricTypeUnknown)
+	m := series.Metadata{Metric: r.Record, Type: string(kind), Help: r.Metadata.Help, Unit: r.Metadata.Unit}
+	if !slices.Contains(o.batch.Metadata, m) {
+		o.batch.Metadata = append(o.batch.Metadata, m)
 	}
 }
 

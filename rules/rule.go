@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
 	promrules "github.com/prometheus/prometheus/rules"
+	"github.com/prometheus/prometheus/schema"
 
 	"herringbone/internal/human"
 	"herringbone/storage/series"
@@ -101,14 +102,7 @@ func (r *rule) eval(ctx context.Context, e *evaluation) (promql.Vector, error) {
 	case err != nil:
 		return nil, err
 	case r.recording != nil:
-		var cost int64
-		for i := range result { // Before Eval gives each series a copy of the rule's labels.
-			cost += seriesCost(result[i].Metric) + 2*int64(len(r.Record)) + 2*int64(r.labels.ByteSize())
-		}
-		if err := e.admit(r, cost); err != nil {
-			return nil, err
-		}
-		return r.recording.Eval(ctx, e.offset, e.slot, constant(result), nil, e.limit)
+		return r.record(ctx, e, result)
 	}
 	if err := e.checkAlerts(len(result), 0); err != nil {
 		return nil, err
@@ -153,6 +147,31 @@ func (r *rule) eval(ctx context.Context, e *evaluation) (promql.Vector, error) {
 			a.Annotations = notes
 		}
 	})
+	return samples, err
+}
+
+// record returns the samples that a recording rule makes of a query's result.
+func (r *rule) record(ctx context.Context, e *evaluation, result promql.Vector) (promql.Vector, error) {
+	added := int64(len(r.Record)) + int64(r.labels.ByteSize())
+	addsTypeAndUnit := r.Metadata != nil && e.TypeAndUnitLabels
+	if addsTypeAndUnit {
+		added += int64(len(r.Metadata.Type) + len(r.Metadata.Unit))
+	}
+	var cost int64
+	for i := range result { // Before Eval gives each series a copy of the rule's labels.
+		cost += seriesCost(result[i].Metric) + 2*added
+	}
+	if err := e.admit(r, cost); err != nil {
+		return nil, err
+	}
+	samples, err := r.recording.Eval(ctx, e.offset, e.slot, constant(result), nil, e.limit)
+	if addsTypeAndUnit {
+		for i := range samples {
+			b := labels.NewBuilder(samples[i].Metric)
+			schema.Metadata{Name: r.Record, Type: r.Metadata.Type, Unit: r.Metadata.Unit}.SetToLabels(b)
+			samples[i].Metric = b.Labels()
+		}
+	}
 	return samples, err
 }
 
@@ -203,27 +222,43 @@ func (r *rule) limitRetained(e *evaluation, current map[uint64]labels.Labels, si
 
 // restore puts back the alerts of a checkpoint, and notes the series that they had written.
 func (r *rule) restore(ctx context.Context, saved []savedAlert) error {
-	byHash, v := make(map[uint64]*savedAlert, len(saved)), make(promql.Vector, len(saved))
-	for i := range saved {
-		byHash[saved[i].Labels.Hash()], v[i].Metric = &saved[i], saved[i].Labels
+	alerts := withCurrentLabels(saved)
+	byHash, v := make(map[uint64]*savedAlert, len(alerts)), make(promql.Vector, len(alerts))
+	for i := range alerts {
+		byHash[alerts[i].Labels.Hash()], v[i].Metric = &alerts[i], alerts[i].Labels
 	}
 	if _, err := r.alerting.Eval(ctx, 0, time.Time{}, constant(v), nil, 0); err != nil {
 		return err
 	}
-	var written promql.Vector
 	r.alerting.ForEachActiveAlert(func(a *promrules.Alert) {
 		if s := byHash[a.Labels.Hash()]; s != nil {
 			*a = s.alert()
 		}
-		if a.State != promrules.StateInactive {
+	})
+	var written promql.Vector
+	for _, a := range saved {
+		if a.state() != promrules.StateInactive {
 			b := labels.NewBuilder(a.Labels)
 			written = append(written,
 				promql.Sample{Metric: b.Set(labels.MetricName, forStateMetric).Labels()},
-				promql.Sample{Metric: b.Set(labels.MetricName, alertsMetric).Set("alertstate", a.State.String()).Labels()})
+				promql.Sample{Metric: b.Set(labels.MetricName, alertsMetric).Set("alertstate", a.state().String()).Labels()})
 		}
-	})
+	}
 	r.written = seriesOf(written)
 	return nil
+}
+
+// withCurrentLabels returns saved alerts without the type and unit labels that they had up to release 0.11.0, sorted by their
+// labels. Of alerts that differed only in those, the one that became active last remains.
+func withCurrentLabels(saved []savedAlert) []savedAlert {
+	alerts := slices.Clone(saved)
+	for i := range alerts {
+		alerts[i].Labels = withoutTypeAndUnit(alerts[i].Labels)
+	}
+	slices.SortFunc(alerts, func(a, b savedAlert) int {
+		return cmp.Or(labels.Compare(a.Labels, b.Labels), b.ActiveAt.Compare(a.ActiveAt))
+	})
+	return slices.CompactFunc(alerts, func(a, b savedAlert) bool { return labels.Equal(a.Labels, b.Labels) })
 }
 
 // postpone keeps a period without evaluations from counting towards the for duration of pending alerts. It also

@@ -18,6 +18,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	promnotifier "github.com/prometheus/prometheus/notifier"
 	"github.com/prometheus/prometheus/promql"
+
+	"herringbone/storage/series"
 )
 
 func TestDefinitionRoundTrips(t *testing.T) {
@@ -25,7 +27,7 @@ func TestDefinitionRoundTrips(t *testing.T) {
 		expr := prefix + "vector(1)\n> 0\n"
 		for _, note := range []string{expr, prefix, "\u2028a\nb", "a\n\tb \n\n", "<<", "null", "1"} {
 			g := settingsWith(t, fmt.Sprintf("{name: g, interval: 2m, query_offset: 0s, limit: 1, labels: {a: %[2]q}, rules: "+
-				"[{alert: A, expr: %[1]q, for: 1m, keep_firing_for: 3m, labels: {b: %[2]q}, annotations: {c: %[2]q}}, {record: r, expr: %[1]q}]}", expr, note)).Files[0]
+				"[{alert: A, expr: %[1]q, for: 1m, keep_firing_for: 3m, labels: {b: %[2]q}, annotations: {c: %[2]q}}, {record: r, expr: %[1]q, metadata: {type: gauge, unit: %[2]q, help: %[2]q}}]}", expr, note)).Files[0]
 			if diff := cmp.Diff(g.RuleGroup, settingsWith(t, g.Definition()).Files[0].RuleGroup); diff != "" {
 				t.Errorf("%q, %q (-want +got):\n%s", expr, note, diff)
 			}
@@ -59,6 +61,69 @@ func TestRetainedAlertsAreLimited(t *testing.T) {
 		}
 		if failed != c.fails || c.fails && c.maxAlerts > 0 && !recovered {
 			t.Errorf("%.30s: failed %v, recovered %v", c.fields, failed, recovered)
+		}
+	}
+}
+
+// typedSeries is the result of a query for a series with type and unit labels.
+func typedSeries() promql.Vector {
+	return promql.Vector{{Metric: labels.FromStrings("__name__", "x", "__type__", "counter", "__unit__", "bytes", "id", "1")}}
+}
+
+func TestAlertsHaveNoTypeAndUnit(t *testing.T) {
+	s := settingsWith(t, "{name: g, labels: {__unit__: seconds, id: ''}, rules: [{alert: A, expr: x, annotations: {a: '{{ $labels.__type__ }}'}}]}")
+	r := newRule(&s.Files[0].rules[0])
+	if _, err := r.eval(t.Context(), &evaluation{Settings: &s, slot: time.Unix(1e9, 0), query: constant(typedSeries()), yield: func() {}}); err != nil {
+		t.Fatal(err)
+	}
+	alerts := r.save().Alerts
+	if len(alerts) != 1 || alerts[0].Labels.String() != `{alertname="A"}` || alerts[0].Annotations.Get("a") != "counter" {
+		t.Errorf("alerts: %v", alerts)
+	}
+}
+
+func TestAlertsSavedWithTypeKeepTheirState(t *testing.T) {
+	s := settingsWith(t, "{name: g, rules: [{alert: A, expr: x, for: 1h}]}")
+	r, since := newRule(&s.Files[0].rules[0]), time.Unix(1e9, 0)
+	saved := []savedAlert{
+		{Labels: labels.FromStrings("__type__", "counter", "alertname", "A", "id", "1"), ActiveAt: since},
+		{Labels: labels.FromStrings("alertname", "A", "id", "1"), ActiveAt: since.Add(-2 * time.Hour), ResolvedAt: since},
+	}
+	if err := r.restore(t.Context(), saved); err != nil {
+		t.Fatal(err)
+	}
+	if len(r.written) != 2 {
+		t.Errorf("written series: %v", r.written)
+	}
+	for _, ls := range r.written {
+		if !ls.Has("__type__") {
+			t.Errorf("the staleness marker goes to %v, which was never written", ls)
+		}
+	}
+	if _, err := r.eval(t.Context(), &evaluation{Settings: &s, slot: since.Add(time.Minute), query: constant(typedSeries())}); err != nil {
+		t.Fatal(err)
+	}
+	if alerts := r.save().Alerts; len(alerts) != 1 || !alerts[0].ActiveAt.Equal(since) || !alerts[0].FiredAt.IsZero() {
+		t.Errorf("want one alert that is pending since %v, got %v", since, alerts)
+	}
+}
+
+func TestRecordingRuleMetadata(t *testing.T) {
+	s := settingsWith(t, "{name: g, rules: [{record: r, expr: x, metadata: {type: gauge, unit: seconds, help: Text.}}]}")
+	for withLabels, want := range map[bool]string{
+		false: `{__name__="r", id="1"}`,
+		true:  `{__name__="r", __type__="gauge", __unit__="seconds", id="1"}`,
+	} {
+		s.TypeAndUnitLabels = withLabels
+		r, out := newRule(&s.Files[0].rules[0]), newOutput()
+		samples, err := r.eval(t.Context(), &evaluation{Settings: &s, query: constant(typedSeries())})
+		if err != nil || len(samples) != 1 || samples[0].Metric.String() != want {
+			t.Errorf("recorded %v, want %s (%v)", samples, want, err)
+		}
+		out.add(r, samples, 1)
+		out.add(r, samples, 2)
+		if diff := cmp.Diff([]series.Metadata{{Metric: "r", Type: "gauge", Unit: "seconds", Help: "Text."}}, out.batch.Metadata); diff != "" {
+			t.Errorf("(-want +got):\n%s", diff)
 		}
 	}
 }

@@ -121,7 +121,7 @@ func (m *Manager) newRunner(ctx context.Context, g *Group, from *checkpoint, pre
 			}
 			rule.shift(shift)
 			alerts := rule.save().Alerts
-			restoreNotices(alerts, st.saved.Alerts)
+			restoreNotices(alerts, withCurrentLabels(st.saved.Alerts))
 			st.withheld = slices.ContainsFunc(alerts, func(a savedAlert) bool { return a.Unsent })
 			st.live.written, st.saved.Alerts = rule.written, alerts
 		} else if st.saved.Started.IsZero() {

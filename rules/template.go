@@ -64,7 +64,8 @@ func (t *templates) apply(ctx context.Context, d *ruleDefinition, s promql.Sampl
 		}
 		return result
 	}
-	b := labels.NewBuilder(s.Metric).Del(labels.MetricName)
+	// Prometheus' Eval removes these labels too. The caller finds an alert by its labels, so they have to be final.
+	b := labels.NewBuilder(s.Metric).Del(labels.MetricName, model.MetricTypeLabel, model.MetricUnitLabel)
 	d.labels.Range(func(l labels.Label) { b.Set(l.Name, expand(l.Value)) })
 	notes := labels.NewScratchBuilder(d.annotations.Len())
 	d.annotations.Range(func(l labels.Label) { notes.Add(l.Name, expand(l.Value)) })

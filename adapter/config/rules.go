@@ -170,6 +170,7 @@ func (c Config) RuleSettings() rules.Settings {
 		ExternalLabels: labels.FromMap(c.Global.ExternalLabels), TenantLabel: c.Rules.TenantLabel, Alerting: *c.Alerting.prometheus(c.Alerting.Alertmanagers),
 		LookbackDelta: time.Duration(c.Query.LookbackDelta), NoRepairs: !c.Rules.Repair,
 		MaxWait: time.Duration(c.Rules.MaxWait), SenderLabels: c.Rules.SenderLabels, NamedAlerting: map[string]promconfig.AlertingConfig{},
+		TypeAndUnitLabels: slices.Contains(c.Query.Features, "type-and-unit-labels"),
 	}
 	for name, list := range c.Alerting.NamedAlertmanagers {
 		s.NamedAlerting[name] = *c.Alerting.prometheus(list)
