@@ -302,4 +302,21 @@ var arithmetic = map[parser.ItemType]operator{
 	parser.LSS:   func(l, r float64) (float64, bool) { return l, l < r },
 	parser.GTE:   func(l, r float64) (float64, bool) { return l, l >= r },
 	parser.LTE:   func(l, r float64) (float64, bool) { return l, l <= r },
+
+	parser.BITAND: bitwise(func(l, r uint64) uint64 { return l & r }),
+	parser.BITOR:  bitwise(func(l, r uint64) uint64 { return l | r }),
+	parser.BITXOR: bitwise(func(l, r uint64) uint64 { return l ^ r }),
 }
+
+// bitwise returns an operator whose result is NaN unless both operands are bit fields.
+func bitwise(f func(l, r uint64) uint64) operator {
+	return func(l, r float64) (float64, bool) {
+		if !isBitField(l) || !isBitField(r) {
+			return math.NaN(), true
+		}
+		return float64(f(uint64(l), uint64(r))), true
+	}
+}
+
+// isBitField reports whether v is a non-negative integer that cannot be the result of rounding a larger one.
+func isBitField(v float64) bool { return v >= 0 && v < 1<<53 && v == math.Trunc(v) }

@@ -223,7 +223,7 @@ func (g *generator) vector(depth int) string {
 	case 6:
 		return fmt.Sprintf("histogram_quantile(%s, %s)", g.pick("0.5", "0.99", "0", "1", "-1", "NaN"), g.pick(inner(), "h_bucket", "sum by (le, a) (rate(h_bucket[5m]))", "rate(h_bucket[5m])"))
 	case 7, 8:
-		return fmt.Sprintf("(%s) %s (%s)", inner(), g.pick("+", "-", "*", "/", "%", "^", "atan2", ">", "<= bool", "==", "!="), g.scalar(g.IntN(2)))
+		return fmt.Sprintf("(%s) %s (%s)", inner(), g.pick("+", "-", "*", "/", "%", "^", "atan2", "bitand", "bitor", "bitxor", ">", "<= bool", "==", "!="), g.scalar(g.IntN(2)))
 	case 9:
 		return fmt.Sprintf("(%s) %s (%s)", g.scalar(g.IntN(2)), g.pick("+", "-", "*", "/", ">", "<= bool", "=="), inner())
 	case 10, 11:

@@ -56,8 +56,9 @@ func quantileOf(q float64, values []float64) float64 {
 }
 
 // interpolate returns a quantile between two neighbouring values. At an exact rank it ignores upper, which may be infinite.
+// Identical values are returned unchanged, because their weighted parts could round or underflow.
 func interpolate(lower, upper, weight float64) float64 {
-	if weight == 0 {
+	if weight == 0 || math.Float64bits(lower) == math.Float64bits(upper) {
 		return lower
 	}
 	return lower*(1-weight) + upper*weight

@@ -22,6 +22,7 @@ func TestSelectedQuantilesEqualThoseOfPrometheus(t *testing.T) {
 		for name, value := range map[string]func() float64{
 			"noise":               g.NormFloat64,
 			"a constant":          func() float64 { return 0.1 },
+			"a subnormal":         func() float64 { return math.SmallestNonzeroFloat64 },
 			"small integers":      func() float64 { return float64(g.IntN(3) - 1) },
 			"a counter":           func() float64 { n++; return n },
 			"a sawtooth":          func() float64 { n++; return -math.Mod(n, 50) - 1 },

@@ -60,7 +60,7 @@ func findRepeated(expr parser.Expr) map[parser.Node]*repeated {
 	return found
 }
 
-// Key returns a text that identifies an expression. String alone does not, because it prints a literal such as 1001ms as 1s.
+// Key returns a text that identifies an expression. String alone does not, because it rounds durations to milliseconds.
 func Key(expr parser.Expr) string {
 	key := []byte(expr.String())
 	parser.Inspect(expr, func(n parser.Node, _ []parser.Node) error {
