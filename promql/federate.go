@@ -238,5 +238,10 @@ func classic(h *histogram.FloatHistogram) *dto.Histogram {
 		sum += counts[i]
 		m.Bucket = append(m.Bucket, &dto.Bucket{UpperBound: proto.Float64(bound), CumulativeCountFloat: proto.Float64(sum)})
 	}
+	// The scraper derives the +Inf bucket from the count, and rejects a negative one. In a recorded rate or sum, rounding
+	// can leave the count just below the total of the buckets.
+	if total := sum + counts[len(h.CustomValues)]; total > h.Count {
+		m.SampleCountFloat = proto.Float64(total)
+	}
 	return m
 }

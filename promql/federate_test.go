@@ -183,3 +183,13 @@ func TestFederationKeepsNamesForPrometheus(t *testing.T) {
 		}
 	}
 }
+
+func TestFederatedCountCoversAllBuckets(t *testing.T) {
+	h := &histogram.FloatHistogram{
+		Schema: histogram.CustomBucketsSchema, Count: 0.3, CustomValues: []float64{1},
+		PositiveSpans: []histogram.Span{{Length: 2}}, PositiveBuckets: []float64{0.1, 0.2},
+	}
+	if got, total := classic(h).GetSampleCountFloat(), h.PositiveBuckets[0]+h.PositiveBuckets[1]; got != total {
+		t.Errorf("the count is %v, but the buckets have %v", got, total)
+	}
+}
