@@ -432,6 +432,9 @@ func TestFeatures(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, feature := range knownFeatures {
+			if feature == "promql-unquoted-utf8-names" { // It is always listed. See TestUnquotedNames.
+				continue
+			}
 			tt, ok := tests[feature]
 			if !ok {
 				t.Fatalf("no test for %s", feature)

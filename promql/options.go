@@ -2,6 +2,7 @@ package promql
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"slices"
@@ -186,6 +187,7 @@ func (o *Options) parser() parser.Parser {
 	return parser.NewParser(parser.Options{
 		EnableExperimentalFunctions: o.has("promql-experimental-functions"),
 		EnableBinopFillModifiers:    o.has("promql-binop-fill-modifiers"),
+		EnableUnquotedUTF8Names:     o.has("promql-unquoted-utf8-names"), // For printing. They are always parsed.
 	})
 }
 
@@ -237,6 +239,7 @@ var knownFeatures = []string{
 	"promql-binop-fill-modifiers",
 	"promql-delayed-name-removal",
 	"promql-experimental-functions",
+	"promql-unquoted-utf8-names",
 	"type-and-unit-labels",
 	"use-start-timestamps",
 }
@@ -255,26 +258,33 @@ var permanentFeatures = []string{
 	"st-storage",
 }
 
-// foreignFeatures are Prometheus' other names: for scraping, its rule manager, its TSDB, the
-// search API, its page, query costs and unquoted names, none of which is here.
-var foreignFeatures = []string{
-	"auto-reload-config",
-	"concurrent-rule-eval",
-	"created-timestamp-zero-ingestion",
-	"delayed-compaction",
-	"extra-scrape-metrics",
-	"fast-startup",
-	"memory-snapshot-on-shutdown",
-	"old-ui",
-	"openmetrics2",
-	"promql-unquoted-utf8-names",
-	"query-cost",
-	"search-api",
-	"st-synthesis",
-	"use-uncached-io",
-	"xor2-encoding",
-	"zstd-scrape",
+// foreignFeatures are Prometheus' other names, each with the reason why it is not supported.
+var foreignFeatures = map[string]string{
+	"auto-recording-metadata":             "give a recording rule a metadata block instead",
+	"auto-reload-config":                  "reload with SIGHUP or POST /-/reload instead",
+	"concurrent-rule-eval":                "the rules of a group are evaluated in order",
+	"created-timestamp-zero-ingestion":    "start timestamps are stored as they are, for use-start-timestamps",
+	"delayed-compaction":                  onlyForTSDB,
+	"extra-scrape-metrics":                onlyForScraping,
+	"fast-startup":                        onlyForTSDB,
+	"memory-snapshot-on-shutdown":         onlyForTSDB,
+	"metadata-default-time-range":         "pass start and end with the request instead",
+	"metadata-relabeling":                 onlyForScraping,
+	"old-ui":                              "Herringbone has its own web UI",
+	"openmetrics2":                        onlyForScraping,
+	"promql-native-histograms-as-classic": "selectors return histograms only as they were stored",
+	"query-cost":                          "use the query and limits settings instead",
+	"search-api":                          "the search endpoints are not implemented",
+	"st-synthesis":                        onlyForScraping,
+	"use-uncached-io":                     onlyForTSDB,
+	"xor2-encoding":                       onlyForTSDB,
+	"zstd-scrape":                         onlyForScraping,
 }
+
+const (
+	onlyForScraping = "it applies to scraping, so enable it in the sender"
+	onlyForTSDB     = "it applies to Prometheus' own storage"
+)
 
 // checkFeature refuses names of features that are not here. The error wraps
 // series.ErrInvalid.
@@ -282,10 +292,10 @@ func checkFeature(name string) error {
 	if slices.Contains(knownFeatures, name) || slices.Contains(writeFeatures, name) || slices.Contains(permanentFeatures, name) {
 		return nil
 	}
-	what := "unknown feature"
-	if slices.Contains(foreignFeatures, name) {
-		what = "unsupported Prometheus feature"
+	problem := fmt.Sprintf("unknown feature %q", name)
+	if reason, found := foreignFeatures[name]; found {
+		problem = fmt.Sprintf("unsupported Prometheus feature %q (%s)", name, reason)
 	}
-	return series.Errorf(series.ErrInvalid, "%s %q; supported features: %s; always enabled: %s", what, name,
+	return series.Errorf(series.ErrInvalid, "%s; supported features: %s; always enabled: %s", problem,
 		strings.Join(slices.Concat(knownFeatures, writeFeatures), ", "), strings.Join(permanentFeatures, ", "))
 }

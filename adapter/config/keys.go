@@ -678,7 +678,7 @@ type QueryConfig struct {
 	// Maximum number of concurrent remote-read requests.
 	ReadMaxConcurrent int `yaml:"remote_read_max_concurrency" rare:"yes"`
 	// Prometheus feature flags to enable: promql-experimental-functions,
-	// promql-binop-fill-modifiers, promql-delayed-name-removal, type-and-unit-labels,
+	// promql-binop-fill-modifiers, promql-delayed-name-removal, promql-unquoted-utf8-names, type-and-unit-labels,
 	// use-start-timestamps, otlp-deltatocumulative or otlp-native-delta-ingestion. The --enable-feature
 	// flag adds to this list.
 	Features []string `yaml:"features,omitempty"`
