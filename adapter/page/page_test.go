@@ -3,9 +3,12 @@ package page
 import (
 	"bytes"
 	"compress/gzip"
+	"encoding/json"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -75,5 +78,31 @@ func TestCompressedWithTags(t *testing.T) {
 	}
 	if w := ask(t, path, "Accept-Encoding", "gzip", "If-None-Match", tag); w.Code != http.StatusNotModified || w.Body.Len() > 0 {
 		t.Errorf("asked again: %d with %d bytes", w.Code, w.Body.Len())
+	}
+}
+
+// An older grammar marks valid queries as syntax errors, and a newer one completes what the engine rejects.
+func TestEditorFollowsPrometheusVersion(t *testing.T) {
+	goMod, err := os.ReadFile("../../go.mod")
+	if err != nil {
+		t.Fatal(err)
+	}
+	engine := regexp.MustCompile(`github.com/prometheus/prometheus v(\d+\.\d+\.)`).FindSubmatch(goMod)
+	if engine == nil {
+		t.Fatal("go.mod does not require Prometheus")
+	}
+	text, err := os.ReadFile("package-lock.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var lock struct {
+		Packages map[string]struct{ Version string }
+	}
+	if err := json.Unmarshal(text, &lock); err != nil {
+		t.Fatal(err)
+	}
+	const editor = "@prometheus-io/codemirror-promql"
+	if got := lock.Packages["node_modules/"+editor].Version; !strings.HasPrefix(got, string(engine[1])) {
+		t.Errorf("%s has version %q; upgrade it to %sx and run make page", editor, got, engine[1])
 	}
 }

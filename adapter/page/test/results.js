@@ -10,7 +10,7 @@ const sql = (page, q, tab = 'table') => page.goto(`${base}sql?${new URLSearchPar
 visit('an empty result names the metric, the matcher or the labels that caused it', 'query', async (page) => {
   for (const [expr, reason] of [
     ['sum(rate(http_reqests_total[5m]))', 'There is no metric named http_reqests_total. Did you mean http_requests_total?'],
-    ['room.temp', 'needs quotes: {"room.temp"}'],
+    ['room.temp', 'There is no metric named room.temp'],
     ['http_requests_total{code="503"}', 'has code="503" in this time range. The values of code are "200", "404", "500".'],
     ['http_requests_total / memory_used_bytes', /labels do not match.*which differ in: code, method/s],
     ['memory_used_bytes < 0', 'memory_used_bytes < 0 has input, but returns nothing'],

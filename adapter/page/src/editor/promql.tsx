@@ -48,14 +48,10 @@ const few: CompleteStrategy = {
   async promQL(context) {
     const found = await all.promQL(context);
     if (!found) return null;
-    // The parser ends a name at a dot, so the library has no completions for a dotted name that is not quoted yet.
-    const from = Math.min(found.from, context.matchBefore(/[a-z_][\w:]*\.[\w:.]*/i)?.from ?? Infinity);
-    const write = writerAt(context, from);
+    const write = writerAt(context, found.from);
     const written = (o: Completion) => (isName(o) ? { ...o, apply: write(o.label) } : o);
-    const typed = context.state.sliceDoc(from, context.pos);
-    const dotted = from < found.from ? await names(write === labelName ? labelNames() : metricNames()) : undefined;
-    const options: readonly Completion[] = dotted?.map((label) => ({ label, type: 'constant' })) ?? found.options;
-    return { ...found, from, options: closest(options, typed, (o) => o.label, mostTogether).map(written), validFor: undefined };
+    const typed = context.state.sliceDoc(found.from, context.pos);
+    return { ...found, options: closest(found.options, typed, (o) => o.label, mostTogether).map(written), validFor: undefined };
   },
 };
 

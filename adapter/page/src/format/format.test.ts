@@ -44,7 +44,7 @@ test('an exact time has its milliseconds and zone', () => {
 });
 
 test('PromQL keywords and dotted names are quoted', () => {
-  expect(['on', 'Inf', 'a.b', 'constructor'].map((name) => selector(name))).toEqual(['{"on"}', '{"Inf"}', '{"a.b"}', 'constructor']);
+  expect(['on', 'Inf', 'bitor', 'a.b', 'constructor'].map((name) => selector(name))).toEqual(['{"on"}', '{"Inf"}', '{"bitor"}', '{"a.b"}', 'constructor']);
   expect(['without', 'a.b', 'job'].map(labelName)).toEqual(['"without"', '"a.b"', 'job']);
 });
 

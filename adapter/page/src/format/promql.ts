@@ -4,7 +4,7 @@ const plain = /^[a-zA-Z_:][a-zA-Z0-9_:]*$/;
 const plainLabel = /^[a-zA-Z_][a-zA-Z0-9_]*$/;
 
 /** The words that are not names everywhere, in any case. */
-const keywords = new Set(`and or unless atan2 sum avg count min max group stddev stdvar topk bottomk count_values quantile limitk limit_ratio offset smoothed
+const keywords = new Set(`and or unless atan2 bitand bitor bitxor sum avg count min max group stddev stdvar topk bottomk count_values quantile limitk limit_ratio offset smoothed
   anchored by without on ignoring group_left group_right fill fill_left fill_right bool start end step range max_of min_of inf nan`.split(/\s+/));
 const isKeyword = (name: string) => keywords.has(name.toLowerCase());
 
@@ -22,11 +22,6 @@ export function selector(metric: string, labels: Labels = {}): string {
   if (!plain.test(metric) || isKeyword(metric)) return `{${[quote(metric), ...matchers].join(', ')}}`;
   return metric + (matchers.length ? `{${matchers.join(', ')}}` : '');
 }
-
-const stringsAndComments = /"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|`[^`]*`|#.*/g;
-
-/** unquotedName returns the first name in an expression that has a dot but no quotes, which is a syntax error. */
-export const unquotedName = (expr: string) => /\b[a-z_][\w:]*\.[a-z_][\w:.]*/i.exec(expr.replace(stringsAndComments, ' '))?.[0];
 
 /** seriesName is how a result is called; without labels it is {}. */
 export function seriesName(labels: Labels): string {

@@ -2,7 +2,6 @@ import { Fragment, type KeyboardEvent, type Ref, Suspense, lazy, useEffect, useI
 import { useAction } from '../api/action';
 import { formatQuery } from '../api/prometheus';
 import type { EditorHandle } from '../editor/editor';
-import { quote, selector, unquotedName } from '../format/promql';
 import { Choice } from '../parts/choice';
 import { Empty, Failure } from '../parts/state';
 import type { TimeWindow } from '../timewindow';
@@ -29,7 +28,6 @@ interface EditorProps {
 export function QueryEditor({ id, expr, name, onRun, onRemove, ref }: EditorProps) {
   const editor = useRef<EditorHandle>(null);
   useImperativeHandle(ref, () => ({ read: () => editor.current?.read() ?? expr }));
-  const dotted = unquotedName(expr);
   const format = useAction(async () => {
     const before = editor.current?.read() ?? '';
     if (before.trim() === '') return;
@@ -57,7 +55,6 @@ export function QueryEditor({ id, expr, name, onRun, onRemove, ref }: EditorProp
         {onRemove && <button type="button" className="icon" aria-label="Remove query" title="Remove query" onClick={onRemove}>×</button>}
       </div>
       {format.error && <Failure error={format.error} />}
-      {dotted && <p className="note">A name with a dot needs quotes: <code>{selector(dotted)}</code> for a metric, or <code>{quote(dotted)}</code> for a label.</p>}
     </>
   );
 }
