@@ -22,18 +22,27 @@ import (
 	"herringbone/internal/tier"
 )
 
-// TestMainJob runs an ordinary installation: an HA pair of Prometheus servers writes to a node with default settings.
-// Once the data is compacted, every way to read it agrees with the elected replica.
+// TestMainJob runs an ordinary installation: an HA pair of Prometheus servers writes to a node with default settings,
+// over each version of remote write. Once the data is compacted, every way to read it agrees with the elected replica.
 func TestMainJob(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
+	for name, v := range map[string]protocol{"1.0": protocolOne, "2.0": protocolTwo} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			runMainJob(t, v)
+		})
+	}
+}
+
+func runMainJob(t *testing.T, v protocol) {
 	n := newNode(t, "remote_write: {ha_tracker: {enabled: true}}\n")
 	n.args = slices.DeleteFunc(n.args, func(arg string) bool { return arg == "--self-monitoring=false" })
 	n.startReady()
 	job := &mainJob{t: t, node: n, from: time.Now().Truncate(time.Second), pair: map[string]*pairMember{}}
 	target := newExporter(t).address
 	for _, replica := range []string{"a", "b"} {
-		job.pair[replica] = startPairMember(t, replica, target, n)
+		job.pair[replica] = startPairMember(t, replica, target, n, v)
 	}
 	job.record(job.awaitElection())
 	await(t, "the elected replica's data", time.Minute, func() error { return errors.Join(job.checkPromQL(n.server), job.checkExemplars()) })
@@ -64,15 +73,15 @@ type pairMember struct {
 }
 
 // startPairMember follows the README and docs/sending/ha-deduplication.md, but with short intervals.
-func startPairMember(t *testing.T, replica, target string, n *runningNode) *pairMember {
+func startPairMember(t *testing.T, replica, target string, n *runningNode, v protocol) *pairMember {
 	m := &pairMember{config: fmt.Sprintf(`
 global:
   external_labels: {cluster: europe, __replica__: %s}
   scrape_interval: 1s
   scrape_native_histograms: true
 scrape_configs: [{job_name: demo, static_configs: [{targets: [%q]}]}]
-remote_write: [{url: %q, send_exemplars: true, send_native_histograms: true, queue_config: {batch_send_deadline: 200ms}}]
-`, replica, target, n.url("/api/v1/write"))}
+remote_write: [{url: %q, protobuf_message: %s, send_exemplars: true, send_native_histograms: true, queue_config: {batch_send_deadline: 200ms}}]
+`, replica, target, n.url("/api/v1/write"), v.message)}
 	m.server, m.file = newPrometheus(t, "prometheus "+replica, m.config, "--enable-feature=exemplar-storage")
 	m.startReady()
 	return m

@@ -9,7 +9,7 @@ import (
 	"herringbone/internal/tier"
 )
 
-// TestMetadataBesideTwo: Prometheus 3.16 sends no types and help texts by remote-write 2.0, so the
+// TestMetadataBesideTwo: Prometheus 3.17 sends no types and help texts by remote-write 2.0, so the
 // documents have a second entry, by 1.0, that sends nothing else.
 func TestMetadataBesideTwo(t *testing.T) {
 	tier.In(t, tier.Normal)

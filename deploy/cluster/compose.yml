@@ -65,7 +65,7 @@ services:
     restart: unless-stopped
 
   prometheus:
-    image: prom/prometheus:v3.16.0
+    image: prom/prometheus:v3.17.1
     volumes:
       - ./prometheus.yml:/etc/prometheus/prometheus.yml:ro
       - ../monitoring/rules.yml:/etc/prometheus/rules.yml:ro

@@ -17,7 +17,7 @@ remote_write:
     protobuf_message: io.prometheus.write.v2.Request
     send_exemplars: true
     send_native_histograms: true
-  # Prometheus 3.16 sends metric metadata (TYPE and HELP) only over remote write 1.0.
+  # Prometheus 3.17 sends metric metadata (TYPE and HELP) only over remote write 1.0.
   # This second endpoint drops all samples, so it sends only metadata.
   - url: http://herringbone:9201/api/v1/write
     name: metadata

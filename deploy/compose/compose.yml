@@ -26,7 +26,7 @@ services:
       start_period: 60s
 
   prometheus:
-    image: prom/prometheus:v3.16.0
+    image: prom/prometheus:v3.17.1
     volumes:
       - ./prometheus.yml:/etc/prometheus/prometheus.yml:ro
       - ../monitoring/rules.yml:/etc/prometheus/rules.yml:ro
