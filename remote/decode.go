@@ -346,7 +346,7 @@ func (d *decoder) decodeOne(body []byte) error {
 		}
 	}
 	if known == 0 && foreign > 0 {
-		return series.Errorf(series.ErrInvalid, "a 2.0 message was sent as 1.0")
+		return errTwoSentAsOne
 	}
 	return nil
 }

@@ -284,7 +284,7 @@ func TestStatus(t *testing.T) {
 		{name: "picture with a corrupt body", types: []string{"image/png"}, body: []byte("0"), status: 415, headers: "//"},
 		{name: "unknown message", types: []string{mediaType + ";proto=io.prometheus.write.v3.Request"}, status: 415, headers: "//"},
 		{name: "broken type", types: []string{mediaType + ";proto"}, status: 415, headers: "//"},
-		{name: "gzip", types: []string{typeTwo}, coding: []string{"gzip"}, body: []byte("0"), status: 415, headers: "0/0/0"},
+		{name: "deflate", types: []string{typeTwo}, coding: []string{"deflate"}, body: []byte("0"), status: 415, headers: "0/0/0"},
 		{name: "nested codings", coding: []string{"snappy, gzip"}, body: packed(one), status: 415, headers: "//"},
 		{name: "two codings", coding: []string{"snappy", "snappy"}, body: packed(one), status: 415, headers: "//"},
 
@@ -295,7 +295,7 @@ func TestStatus(t *testing.T) {
 		{name: "cut snappy", body: packed(one)[:20], status: 400, headers: "//", contains: "snappy"},
 		{name: "not protobuf", body: packed([]byte("hello")), status: 400, headers: "//", contains: "protobuf"},
 		{name: "2.0 not protobuf", types: []string{typeTwo}, body: packed([]byte("hello")), status: 400, headers: "0/0/0", contains: "protobuf"},
-		{name: "2.0 sent as 1.0", types: []string{typeOne}, body: packed(two), status: 400, headers: "//", contains: "2.0 message"},
+		{name: "2.0 sent as 1.0", types: []string{typeOne}, body: packed(two), status: 415, headers: "//", contains: "2.0 message"},
 		{name: "1.0 sent as 2.0", types: []string{typeTwo}, body: packed(one), status: 400, headers: "0/0/0", contains: "1.0 message"},
 		{name: "first symbol", types: []string{typeTwo}, body: packed(encode(t, &writev2.Request{Symbols: []string{"a"}})), status: 400, headers: "0/0/0", contains: "must be empty"},
 

@@ -1,10 +1,9 @@
 package remote
 
 import (
-	"mime"
+	"bytes"
 	"net/http"
 	"slices"
-	"strings"
 
 	"herringbone/remote/pipeline"
 	"herringbone/storage/series"
@@ -17,6 +16,8 @@ type protocol struct {
 	origin series.Origin
 	// overlap applies unless the request has OverlapHeader.
 	overlap pipeline.Overlap
+	// codings are the values of Content-Encoding that a version of remote write accepts.
+	codings []string
 	// streamed protocols read the body themselves and have no size limit. For the others, decode finds it in req.body.
 	streamed bool
 	// decode sets the bounds of its format with resetDecoder and fills the decoder's batch, which the handler then submits.
@@ -26,10 +27,15 @@ type protocol struct {
 }
 
 // Remote write is served on any other path, and negotiated by content type.
+//
+// Version 1.0 has no gzip. OTLP has the same content type and uses gzip, so the rejection also exposes an exporter with a wrong URL.
 var (
-	remoteWriteOne     = &protocol{name: "1.0", decode: remoteWrite((*decoder).decodeOne), respond: (*handler).respondOne}
-	remoteWriteTwo     = &protocol{name: "2.0", decode: remoteWrite((*decoder).decodeTwo), respond: (*handler).respondTwo}
-	remoteWriteUnknown = &protocol{name: "unknown", respond: (*handler).respondOne}
+	codingsOne = []string{snappyCoding, zstdCoding}
+	codingsTwo = []string{snappyCoding, zstdCoding, "gzip"}
+
+	remoteWriteOne     = &protocol{name: "1.0", codings: codingsOne, decode: remoteWrite((*decoder).decodeOne), respond: (*handler).respondOne}
+	remoteWriteTwo     = &protocol{name: "2.0", codings: codingsTwo, decode: (*handler).decodeRemoteWriteTwo, respond: (*handler).respondTwo}
+	remoteWriteUnknown = &protocol{name: "unknown", codings: codingsTwo, respond: (*handler).respondOne}
 )
 
 var protocols = []*protocol{
@@ -124,12 +130,20 @@ func remoteWrite(decode func(*decoder, []byte) error) func(*handler, *http.Reque
 	}
 }
 
+// decodeRemoteWriteTwo rejects the framed format of Snappy, which the specification forbids. Version 1.0 has senders that use it.
+func (h *handler) decodeRemoteWriteTwo(r *http.Request, req *request, l *lease) error {
+	if bytes.HasPrefix(req.body, []byte(snappyStreamMagic)) {
+		return refuse(http.StatusBadRequest, "remote write 2.0 requires the block format of Snappy, but the body has the framed format")
+	}
+	return remoteWrite((*decoder).decodeTwo)(h, r, req, l)
+}
+
 const (
 	mediaType    = "application/x-protobuf"
 	protoOne     = "prometheus.WriteRequest"
 	protoTwo     = "io.prometheus.write.v2.Request"
 	snappyCoding = "snappy"
-	zstdCoding   = "zstd" // Of VictoriaMetrics' agent.
+	zstdCoding   = "zstd"
 	framedSnappy = "x-snappy-framed"
 )
 
@@ -138,43 +152,11 @@ const (
 func negotiate(r *http.Request) (p *protocol, err error) {
 	if i := slices.IndexFunc(protocols, func(p *protocol) bool { return slices.Contains(p.paths, r.URL.Path) }); i >= 0 {
 		p = protocols[i]
-	} else if p, err = messageVersion(r.Header.Values("Content-Type")); err == nil {
-		err = checkCoding(r.Header.Values("Content-Encoding"))
+	} else {
+		p, err = negotiateRemoteWrite(r.Header)
 	}
 	if r.Method != http.MethodPost {
 		err = refuse(http.StatusMethodNotAllowed, "writes require POST, not %.20s", r.Method)
 	}
 	return p, err
-}
-
-// messageVersion reads the Content-Type. None at all, and the media type without
-// a proto parameter, mean 1.0.
-func messageVersion(values []string) (*protocol, error) {
-	if len(values) == 0 || values[0] == "" || values[0] == mediaType {
-		return remoteWriteOne, nil
-	}
-	media, params, err := mime.ParseMediaType(values[0])
-	if err != nil || media != mediaType {
-		return remoteWriteUnknown, refuse(http.StatusUnsupportedMediaType, "unsupported content type %.100q, use %s", values[0], mediaType)
-	}
-	switch proto, ok := params["proto"]; {
-	case !ok || proto == protoOne:
-		return remoteWriteOne, nil
-	case proto == protoTwo:
-		return remoteWriteTwo, nil
-	default:
-		return remoteWriteUnknown, refuse(http.StatusUnsupportedMediaType, "unsupported message %.100q, use %s or %s", proto, protoOne, protoTwo)
-	}
-}
-
-// checkCoding accepts the block format of snappy, named or not. A list of codings
-// is refused: nothing may hide a second compression.
-func checkCoding(values []string) error {
-	if len(values) == 0 {
-		return nil
-	}
-	if len(values) > 1 || values[0] != "" && !strings.EqualFold(values[0], snappyCoding) && values[0] != zstdCoding {
-		return refuse(http.StatusUnsupportedMediaType, "unsupported content encoding %.100q, use %s or %s", strings.Join(values, ", "), snappyCoding, zstdCoding)
-	}
-	return nil
 }

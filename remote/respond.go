@@ -34,6 +34,9 @@ func (h *handler) respondOne(w http.ResponseWriter, r *http.Request, req *reques
 	if code == http.StatusMethodNotAllowed {
 		w.Header().Set("Allow", http.MethodPost)
 	}
+	if unsupported, ok := errors.AsType[*unsupportedError](err); ok {
+		unsupported.advertise(w.Header())
+	}
 	if partial, ok := errors.AsType[*partialWriteError](err); ok {
 		w.Header().Set(status.PartialWriteHeader, strconv.Itoa(partial.accepted))
 	}

@@ -18,9 +18,10 @@ import (
 // isRemoteWrite reports whether a request has all headers of remote write. Some clients send those of version 1.0 for remote read too.
 func isRemoteWrite(req *http.Request) bool {
 	version := req.Header.Get("X-Prometheus-Remote-Write-Version")
-	return version != "" && req.Header.Get("Content-Encoding") == "snappy" && strings.HasPrefix(req.Header.Get("Content-Type"), "application/x-protobuf") &&
+	isTwo := strings.HasPrefix(version, "2.") // It has other encodings too.
+	return version != "" && (isTwo || req.Header.Get("Content-Encoding") == "snappy") && strings.HasPrefix(req.Header.Get("Content-Type"), "application/x-protobuf") &&
 		req.Header.Get("X-Prometheus-Remote-Read-Version") == "" &&
-		(canonicalPath(req.URL.Path) != "/api/v1/read" || strings.HasPrefix(version, "2.") || strings.HasPrefix(req.UserAgent(), "Prometheus/"))
+		(canonicalPath(req.URL.Path) != "/api/v1/read" || isTwo || strings.HasPrefix(req.UserAgent(), "Prometheus/"))
 }
 
 // writePathOf returns the path that a POST to an unknown one was meant for, or "" if it does not look like a write.

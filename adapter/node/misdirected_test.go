@@ -46,3 +46,16 @@ func TestRemoteWriteToAnotherRouteNamesTheRightPath(t *testing.T) {
 		t.Error("another protocol with a header of remote write is rejected")
 	}
 }
+
+// OTLP accepts gzip too, and would skip every field of a 2.0 message as unknown.
+func TestRemoteWriteWithGzipToOTLPNamesTheRightPath(t *testing.T) {
+	req, w := httptest.NewRequest(http.MethodPost, "/v1/metrics", nil), httptest.NewRecorder()
+	req.Header = http.Header{
+		"X-Prometheus-Remote-Write-Version": {"2.0.0"}, "Content-Type": {"application/x-protobuf;proto=io.prometheus.write.v2.Request"},
+		"Content-Encoding": {"gzip"}, "X-Scope-Orgid": {"acme"},
+	}
+	tenantNode(t).routes.handler().ServeHTTP(w, req)
+	if w.Code != http.StatusNotFound || !strings.Contains(w.Body.String(), "use /api/v1/write") {
+		t.Errorf("status %d: %s", w.Code, w.Body)
+	}
+}
