@@ -26,10 +26,11 @@ type message struct {
 	series  []byte            // Those that are closed, encoded.
 	samples int
 
-	open    bool
-	labels  labels.Labels // Of the open series.
-	content []byte        // Its samples.
-	scratch []byte
+	open       bool
+	labels     labels.Labels // Of the open series.
+	content    []byte        // Its floats or exemplars.
+	histograms []byte        // Its histograms, which the specification forbids in one TimeSeries with floats.
+	scratch    []byte
 
 	uncompressed, compressed []byte
 }
@@ -48,31 +49,37 @@ const (
 	tagHistogramTime, tagHistogramStart = 15 << 3, 17 << 3         // Of a histogram.
 )
 
-func (m *message) full() bool { return len(m.symbols)+len(m.series)+len(m.content) >= messageBytes }
+func (m *message) full() bool { return len(m.symbols)+len(m.series)+m.openBytes() >= messageBytes }
 
-func (m *message) seriesTooLong() bool { return len(m.content) >= maxSeriesBytes }
+func (m *message) seriesTooLong() bool { return m.openBytes() >= maxSeriesBytes }
 
-func (m *message) begin(ls labels.Labels) { m.open, m.labels, m.content = true, ls, m.content[:0] }
+func (m *message) openBytes() int { return len(m.content) + len(m.histograms) }
+
+func (m *message) begin(ls labels.Labels) {
+	m.open, m.labels = true, ls
+	m.content, m.histograms = m.content[:0], m.histograms[:0]
+}
 
 func (m *message) add(kind chunkenc.ValueType, it chunkenc.Iterator) error {
-	b, tag := m.scratch[:0], byte(tagHistogram)
+	b := m.scratch[:0]
 	switch kind {
 	case chunkenc.ValFloat:
 		t, v := it.At()
-		tag = tagSample
 		b = binary.LittleEndian.AppendUint64(append(b, tagValue), math.Float64bits(v))
 		b = binary.AppendUvarint(append(b, tagTime), uint64(t))
 		if start := it.AtST(); start != 0 {
 			b = binary.AppendUvarint(append(b, tagStart), uint64(start))
 		}
+		m.content = appendField(m.content, tagSample, b)
 	case chunkenc.ValHistogram, chunkenc.ValFloatHistogram:
 		b = appendHistogram(b, kind, it)
 		b = binary.AppendUvarint(append(b, tagHistogramTime), uint64(it.AtT()))
 		b = binary.AppendUvarint(binary.AppendUvarint(b, tagHistogramStart), uint64(it.AtST()))
+		m.histograms = appendField(m.histograms, tagHistogram, b)
 	default:
 		return fmt.Errorf("unsupported sample type %v", kind)
 	}
-	m.scratch, m.content = b, appendField(m.content, tag, b)
+	m.scratch = b
 	m.samples++
 	return nil
 }
@@ -94,7 +101,7 @@ func appendField(b []byte, tag byte, content []byte) []byte {
 
 // end closes the open series.
 func (m *message) end() {
-	if m.open && len(m.content) > 0 {
+	if m.open && m.openBytes() > 0 {
 		b := m.scratch[:0]
 		m.ref("") // The first text is the empty one.
 		m.labels.Range(func(l labels.Label) {
@@ -102,11 +109,20 @@ func (m *message) end() {
 			b = binary.AppendUvarint(b, uint64(m.ref(l.Value)))
 		})
 		m.scratch = b
-		m.series = append(m.series, tagSeries)
-		m.series = binary.AppendUvarint(m.series, uint64(1+uvarintSize(len(b))+len(b)+len(m.content)))
-		m.series = append(appendField(m.series, tagRefs, b), m.content...)
+		m.addTimeSeries(b, m.content)
+		m.addTimeSeries(b, m.histograms)
 	}
-	m.open, m.content = false, m.content[:0]
+	m.open, m.content, m.histograms = false, m.content[:0], m.histograms[:0]
+}
+
+// addTimeSeries adds a TimeSeries with encoded label references and fields, unless it has no fields.
+func (m *message) addTimeSeries(refs, fields []byte) {
+	if len(fields) == 0 {
+		return
+	}
+	m.series = append(m.series, tagSeries)
+	m.series = binary.AppendUvarint(m.series, uint64(1+uvarintSize(len(refs))+len(refs)+len(fields)))
+	m.series = append(appendField(m.series, tagRefs, refs), fields...)
 }
 
 func uvarintSize(n int) int {

@@ -1,11 +1,13 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -75,6 +77,9 @@ func (w *Writer) WriteParquet(ctx context.Context, f *ParquetFile) error {
 	b, m, it := &tableBatch{}, newMessage(), &storedIterator{}
 	b.full = func() error {
 		return b.drain(func(ls labels.Labels, samples []series.Sample, histograms []series.Histogram) error {
+			// Remote write requires time order. The sort is stable, so that the later of two rows still wins.
+			slices.SortStableFunc(samples, func(a, b series.Sample) int { return cmp.Compare(a.T, b.T) })
+			slices.SortStableFunc(histograms, func(a, b series.Histogram) int { return cmp.Compare(a.T, b.T) })
 			return w.series(ctx, m, ls, it.over(samples, histograms))
 		})
 	}

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/prometheus/common/version"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
@@ -161,6 +162,7 @@ func (w *Writer) post(ctx context.Context, m *message, kinds ...string) (int64, 
 		"Content-Type":                      "application/x-protobuf;proto=io.prometheus.write.v2.Request",
 		"Content-Encoding":                  "snappy",
 		"X-Prometheus-Remote-Write-Version": "2.0.0",
+		"User-Agent":                        "herringbone/" + version.Version, // The specification reserves it, so --header must not replace it.
 		originHeader:                        "import",
 	}
 	if w.SkipRelabel {

@@ -21,7 +21,11 @@ def time_series(labels: Mapping[str, str], times_ms: NDArray[np.int64], values: 
 
 
 def request(series: Sequence[bytes]) -> Request:
-    headers = {"Content-Encoding": "snappy", "Content-Type": "application/x-protobuf"}
+    headers = {
+        "Content-Encoding": "snappy",
+        "Content-Type": "application/x-protobuf",
+        "X-Prometheus-Remote-Write-Version": "0.1.0",
+    }
     return Request("/api/v1/write", headers, pa.compress(b"".join(series), "snappy", asbytes=True))
 
 

@@ -18,6 +18,7 @@ import (
 
 	"github.com/golang/snappy"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/common/version"
 	promconfig "github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/relabel"
 	promremote "github.com/prometheus/prometheus/storage/remote"
@@ -131,6 +132,7 @@ type transport struct {
 
 func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	x := r.Context().Value(exchangeKey{}).(*exchange)
+	r.Header.Set("User-Agent", "herringbone/"+version.Version) // The client would claim to be that version of Prometheus.
 	switch {
 	case t.tenantHeader == "", x.tenant == series.DefaultTenant && t.defaultTenant == "":
 	case x.tenant == series.DefaultTenant:

@@ -87,6 +87,8 @@ func CheckReceivers(list []*promconfig.RemoteWriteConfig) error {
 			err = fmt.Errorf("protobuf_message must be %s", remoteapi.WriteV1MessageType)
 		case len(r.QueueConfig.ShardByLabels) > 0:
 			err = errors.New("queue_config.shard_by_labels is not supported, because each tenant's requests are sent in order")
+		case r.ConvertNHCBToClassic:
+			err = errors.New("convert_nhcb_to_classic is not supported: remove it, and set send_native_histograms to false if the receiver cannot store custom buckets")
 		case slices.Contains(names, nameOf(r)):
 			err = fmt.Errorf("another receiver is also named %s; give each receiver a unique name", nameOf(r))
 		}
