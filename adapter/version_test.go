@@ -26,7 +26,7 @@ func TestVersionFollowsFile(t *testing.T) {
 	t.Run("order", func(t *testing.T) {
 		integrationtest.Needs(t, "dpkg")
 		// Up to 0.3.0, packages were versioned by their commit.
-		for _, earlier := range []string{"0.0.0~git20261225054726.fdbc527", "0.3.0", "0.4.0~dev.20261227235959.ga7d01331", "0.4.0", "0.5.0~dev.20261230075332.g44e5bd9b", "0.5.0", "0.6.0~dev.20261231085057.gfe4d3734", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0"} {
+		for _, earlier := range []string{"0.0.0~git20261225054726.fdbc527", "0.3.0", "0.4.0~dev.20261227235959.ga7d01331", "0.4.0", "0.5.0~dev.20261230075332.g44e5bd9b", "0.5.0", "0.6.0~dev.20261231085057.gfe4d3734", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0"} {
 			if err := exec.Command("dpkg", "--compare-versions", packaged, "gt", earlier).Run(); err != nil {
 				t.Errorf("%s does not sort after %s: %v", packaged, earlier, err)
 			}

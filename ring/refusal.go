@@ -12,7 +12,7 @@ import (
 )
 
 // This file tells a caller why a replica has refused its request. A lack of query memory is neither a fault of the replica nor an
-// outage of its shard, so it has statuses of its own. Release 0.10.0 treats them like 503, and tries the next replica.
+// outage of its shard, so it has statuses of its own.
 
 const (
 	statusNoMemory = http.StatusTooManyRequests     // Other reads hold the replica's query memory.

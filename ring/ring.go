@@ -23,7 +23,6 @@ import (
 	"herringbone/ring/peer"
 	"herringbone/storage"
 	"herringbone/storage/backup"
-	"herringbone/storage/catalog"
 	"herringbone/storage/manifest"
 	"herringbone/storage/oldwal"
 	"herringbone/storage/series"
@@ -203,7 +202,6 @@ func Open(ctx context.Context, o Options) (_ *Ring, err error) {
 			return nil, err
 		}
 		r.inCluster = self.InCluster
-		o.About.LayoutFormat = catalog.LayoutFormat
 		o.About.AssignedShard = o.Self.Assigned
 		defer func() {
 			if err != nil {

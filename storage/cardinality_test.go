@@ -77,13 +77,6 @@ func TestActiveSeriesAgreeWithSelect(t *testing.T) {
 	}
 }
 
-// previousRelease is a shard that knows no request for cardinality.
-type previousRelease struct{ shardrpc.Shard }
-
-func (previousRelease) Ask(context.Context, []byte, func([]byte) error) error {
-	return series.Errorf(series.ErrInvalid, "unknown peer request type")
-}
-
 func TestActiveSeriesNeedEveryShard(t *testing.T) {
 	t.Parallel()
 	stores := apart(t, newRig(t, nil), 2)
@@ -94,7 +87,6 @@ func TestActiveSeriesNeedEveryShard(t *testing.T) {
 	both := reader.shards.Shards(tenant)
 	for name, shards := range map[string][]shardrpc.Shard{
 		"no cluster":           nil,
-		"an older release":     {both[0], previousRelease{}},
 		"an unavailable shard": {both[0], lost{}},
 	} {
 		reader.shards.Shards = func(series.Tenant) []shardrpc.Shard { return shards }

@@ -108,18 +108,6 @@ func TestWhenACheckIsRepeated(t *testing.T) {
 	}
 }
 
-// Release 0.10.0 names no protocol version when it probes a shard.
-func TestProbeWithoutAVersion(t *testing.T) {
-	var parts []string
-	err := newCountedPair(t).replica.ServeShardRequest(t.Context(), []byte(`{"kind":"written","tenant":"default"}`), func(part []byte) error {
-		parts = append(parts, string(part))
-		return nil
-	})
-	if err != nil || len(parts) != 2 || parts[0][:2] != "\x00\x02" {
-		t.Errorf("got %q, error %v; want a header and the clock", parts, err)
-	}
-}
-
 // flush commits a file, and returns the previous snapshot.
 func (p *countedPair) flush(t *testing.T) *manifest.Snapshot {
 	before := p.replicaCatalog.Snapshot()

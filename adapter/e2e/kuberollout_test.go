@@ -120,10 +120,10 @@ func TestChartRestoresBackup(t *testing.T) {
 	g.awaitSeries(g.client(g.pods["restored-0"], token), `{__name__=~"saved.*"}[1h]`, 1)
 }
 
-// secureReleasedNode installs the last release with its defaults, and upgrades it to the guide's single node.
+// secureReleasedNode installs the last release without TLS, and upgrades it to the guide's single node.
 // It returns a token that is stored in the catalog.
 func (g *kubeGuide) secureReleasedNode() (*kubeStack, string) {
-	g.upgrade("./released" + releasedImage)
+	g.upgrade("./released " + openChart + releasedImage)
 	g.settle()
 	stack := g.startStack()
 	token := regexp.MustCompile(`(?m)^herringbone_\S+`).FindString(g.exec("herringbone-0", "token", "first"))

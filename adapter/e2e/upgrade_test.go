@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -15,11 +14,10 @@ import (
 	"time"
 
 	"herringbone/internal/tier"
-	"herringbone/storage/storagetest"
 )
 
-// released is the commit of the last release, 0.10.0, whose nodes are upgraded here.
-const released = "9ff6017d"
+// released is the commit of the last release, 0.11.0, whose nodes are upgraded here.
+const released = "6a1bfeea"
 
 // findReleased returns the binary of the last release.
 func findReleased(t *testing.T) string {
@@ -64,35 +62,9 @@ func TestUpgrade(t *testing.T) {
 	tier.In(t, tier.Normal, tier.Release)
 	t.Parallel()
 	t.Run("rollback", upgradeAndRollBack)
-	t.Run("refusal", upgradeBesideHeldFormat)
 	t.Run("tokens", upgradeWithTokens)
 	t.Run("shards", upgradeTwoShards)
 	t.Run("unflushed", upgradeWithUnflushedSamples)
-}
-
-// upgradeBesideHeldFormat starts a node beside one that holds format version 1. It exits without changing the format, and starts
-// once the setting is gone. Package ring/member tests the same refusal for older versions, which need not be built.
-func upgradeBesideHeldFormat(t *testing.T) {
-	const held = "storage: {max_format_version: 1}\n"
-	database, bucket := storagetest.Database(t), overS3(storagetest.StartS3(t).URL, "held")
-	old := newNode(t, onPostgres(database, "node-a")+bucket+held)
-	old.binary = findReleased(t)
-	old.startReady()
-
-	n := newNode(t, onPostgres(database, "node-b")+bucket)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	out, err := exec.CommandContext(ctx, n.binary, n.args...).CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "cannot join the running nodes: node node-a sets storage.max_format_version to 1") {
-		t.Fatalf("the new node ended with %v:\n%s", err, out)
-	}
-	if format := old.mustMetric("herringbone_catalog_format_version"); format != 1 {
-		t.Errorf("the format version has become %v", format)
-	}
-
-	old.configure(func(text string) string { return strings.Replace(text, held, "", 1) })
-	old.restartWith(old.binary)
-	n.startReady()
 }
 
 func upgradeAndRollBack(t *testing.T) {

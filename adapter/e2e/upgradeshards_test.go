@@ -54,7 +54,7 @@ func upgradeTwoShards(t *testing.T) {
 			case 1:
 				reshard(all[0], 1)
 				reshard(all[3], 2)
-				// An old node accepts these only if the upgraded ones say that they support them.
+				// An old node must accept these beside upgraded ones.
 				all[3].mustCluster("pin", "default", "--shards=0")
 				blockQueryThrough(all[3], all)
 			case 2:
@@ -73,8 +73,8 @@ func upgradeTwoShards(t *testing.T) {
 	awaitBlockedQuery(all)
 }
 
-// checkSecondWriterDuringUpgrade sends OTLP without an ID through all nodes, of which the first few are upgraded. Old nodes
-// ignore the header with the checked points, so every point is either stored or reported as rejected.
+// checkSecondWriterDuringUpgrade sends OTLP without an ID through all nodes, of which the first few are upgraded. Nodes of
+// both versions reject all points of the second writer.
 func checkSecondWriterDuringUpgrade(t *testing.T, nodes []*runningNode, upgraded int) {
 	for i, n := range nodes {
 		w := newReplicaPair(t, fmt.Sprint("upgraded-", upgraded, "-via-", i))
@@ -83,7 +83,7 @@ func checkSecondWriterDuringUpgrade(t *testing.T, nodes []*runningNode, upgraded
 		}
 		w.awaitOn(nodes)
 		rejected := w.export(n, oldStart, time.Second)
-		if i >= upgraded && rejected > 0 || upgraded >= len(nodes) && rejected != pairPoints {
+		if rejected != pairPoints {
 			t.Fatalf("node %d rejected %d points of the second writer, with %d nodes upgraded", i, rejected, upgraded)
 		}
 		if stored := w.samples(n); stored != 2*pairPoints-rejected {

@@ -16,7 +16,6 @@ import (
 	"herringbone/adapter/server"
 	"herringbone/ring"
 	"herringbone/ring/member"
-	"herringbone/storage/block"
 	"herringbone/storage/series"
 )
 
@@ -35,8 +34,7 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 		Catalog: n.dir.Catalog, Shared: !n.cfg.Catalog.Embedded(), Compacts: n.cfg.Compacts(),
 		About: member.About{
 			Version: version.Version, URL: n.options.ExternalURL, QueryPool: c.QueryPool,
-			FileFormat: block.LatestFormat, StoreFormat: series.LatestFormat, AllowedFormat: n.cfg.Storage.Format(),
-			TeamLimits: true, BlockedQueries: true,
+			StoreFormat: series.LatestFormat, AllowedFormat: n.cfg.Storage.Format(),
 		},
 		Self: ring.Node{ID: n.dir.Node, Address: c.Address(), Size: c.Replicas, Zone: c.Zone, Assigned: c.AssignedShard()}, Cluster: hex.EncodeToString(bucket[:]),
 		ConfirmDeletions: n.auth.ConfirmDeletionsInDatabase,

@@ -314,9 +314,6 @@ func (e *Export) JSONLines(ctx context.Context, to io.Writer) (c Count, err erro
 	c.Histograms, _ = strconv.ParseInt(got.Trailer.Get("X-Histograms-Left-Out"), 10, 64)
 	starts, _ := strconv.Atoi(got.Trailer.Get("X-Start-Timestamps-Left-Out"))
 	e.OmittedStarts = starts > 0
-	if c.Histograms > 0 && !e.SkipHistograms { // Version 0.10.0 skips them unasked.
-		return c, errHistograms("the selected series")
-	}
 	return c, nil
 }
 

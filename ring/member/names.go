@@ -381,11 +381,6 @@ type About struct {
 	AddressChecks bool `json:"address_checks,omitempty"`
 	// HasWAL is set if the node found segments of an unreplicated WAL when it started. Releases up to 0.8.0 omit it.
 	HasWAL bool `json:"has_wal,omitempty"`
-	// Only release 0.10.0 reads these four fields. It rejects tenant settings and shard layouts while a node omits them.
-	FileFormat     int  `json:"file_format,omitempty"`
-	LayoutFormat   int  `json:"layout_format,omitempty"`
-	TeamLimits     bool `json:"team_limits,omitempty"`
-	BlockedQueries bool `json:"blocked_queries,omitempty"`
 	// Stop is set by Member, and only for a replica.
 	Stop StopState `json:"stop,omitempty"`
 	catalog.WALState

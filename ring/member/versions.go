@@ -10,24 +10,20 @@ import (
 
 	"herringbone/internal/work"
 	"herringbone/storage/catalog"
-	"herringbone/storage/series"
 )
 
 // Only consecutive releases can run together, so no other code needs to ask what an older node supports.
 
 // The previous release, which is the oldest that may run beside this one.
-const previousMajor, previousMinor = 0, 10
+const previousMajor, previousMinor = 0, 11
 
 // incompatibility returns why this node cannot run beside a node with the given description, or "".
 func incompatibility(other About) string {
 	var major, minor int
 	_, err := fmt.Sscanf(other.Version, "%d.%d", &major, &minor)
 	hasVersion := err == nil // A starting node has no description yet.
-	switch {
-	case hasVersion && slices.Compare([]int{major, minor}, []int{previousMajor, previousMinor}) < 0:
+	if hasVersion && slices.Compare([]int{major, minor}, []int{previousMajor, previousMinor}) < 0 {
 		return fmt.Sprintf("runs version %s: upgrade it to %d.%d first, or stop all older nodes", other.Version, previousMajor, previousMinor)
-	case hasVersion && other.AllowedFormat == series.BaseFormat:
-		return "sets storage.max_format_version to 1: remove that setting, and restart it"
 	}
 	return ""
 }

@@ -8,7 +8,6 @@ import (
 
 	"herringbone/storage/catalog"
 	"herringbone/storage/catalog/catalogtest"
-	"herringbone/storage/series"
 )
 
 // observedCatalog calls a function before each read of the descriptions.
@@ -38,13 +37,12 @@ func TestJoinBesideARunningNode(t *testing.T) {
 		other About
 		want  string // In the error.
 	}{
-		"the previous release":       {other: About{Version: "0.10.0", AllowedFormat: 2}},
-		"a later release":            {other: About{Version: "0.12.0~dev.20270105", AllowedFormat: 2}},
-		"a later major version":      {other: About{Version: "1.0.0", AllowedFormat: 3}},
-		"a node that is starting":    {},
-		"two releases back":          {About{Version: "0.9.0", AllowedFormat: 2}, "node old runs version 0.9.0: upgrade it to 0.10 first"},
-		"a release without formats":  {About{Version: "0.4.0"}, "node old runs version 0.4.0"},
-		"a node that holds format 1": {About{Version: "0.10.0", AllowedFormat: series.BaseFormat}, "node old sets storage.max_format_version to 1"},
+		"the previous release":      {other: About{Version: "0.11.0", AllowedFormat: 2}},
+		"a later release":           {other: About{Version: "0.13.0~dev.20270105", AllowedFormat: 2}},
+		"a later major version":     {other: About{Version: "1.0.0", AllowedFormat: 3}},
+		"a node that is starting":   {},
+		"two releases back":         {About{Version: "0.10.0", AllowedFormat: 2}, "node old runs version 0.10.0: upgrade it to 0.11 first"},
+		"a release without formats": {About{Version: "0.4.0"}, "node old runs version 0.4.0"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -76,7 +74,7 @@ func TestJoinBesideARunningNode(t *testing.T) {
 // When all nodes are upgraded at once, they find the leases and descriptions of the old processes.
 func TestJoinAfterOlderNodesHaveEnded(t *testing.T) {
 	t.Parallel()
-	old := About{Version: "0.9.0", AllowedFormat: 2}
+	old := About{Version: "0.10.0", AllowedFormat: 2}
 	t.Run("its own previous process", func(t *testing.T) {
 		t.Parallel()
 		c := catalogAt(t, catalogtest.Path(t))
@@ -108,7 +106,7 @@ func TestJoinAfterOlderNodesHaveEnded(t *testing.T) {
 					t.Fatal(err)
 				}
 			case 4:
-				joinedAs(t, c, About{Version: "0.11.0", AllowedFormat: 2})
+				joinedAs(t, c, About{Version: "0.12.0", AllowedFormat: 2})
 			}
 		}
 		if _, err := Join(t.Context(), observedCatalog{c, restart}, Options{Name: "new", ID: "new-1"}); err != nil || reads < 4 {

@@ -76,7 +76,6 @@ func send[T any](ctx context.Context, shard Shard, req *request, decode decodeFu
 
 // sendRead is send for a read, whose response must have a header.
 func sendRead[T any](ctx context.Context, shard Shard, req request, decode decodeFunc[T]) (response[T], error) {
-	req.Protocol = protocolVersion
 	r, err := send(ctx, shard, &req, decode)
 	if err == nil && r.header == nil {
 		return r, errNoHeader

@@ -3,7 +3,6 @@ package shardrpc
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -29,7 +28,7 @@ func (c *Client) Cardinality(ctx context.Context, t series.Tenant, names []strin
 	for _, name := range names {
 		req.Labels = append(req.Labels, []byte(name))
 	}
-	shards, err := readAll(ctx, c, req, func(r *response[*series.Cardinality], encoded []byte) error {
+	return readAll(ctx, c, req, func(r *response[*series.Cardinality], encoded []byte) error {
 		var part cardinalityPart
 		if err := json.Unmarshal(encoded, &part); err != nil {
 			return fmt.Errorf("read cardinality from peer: %w", err)
@@ -46,10 +45,6 @@ func (c *Client) Cardinality(ctx context.Context, t series.Tenant, names []strin
 		}
 		return r.reserve(ctx, int64(len(encoded)+len(part.Values)*valueCountBytes))
 	})
-	if errors.Is(err, series.ErrInvalid) { // During a rolling upgrade, release 0.10.0 does not know this kind of request.
-		return []*series.Cardinality{nil}, nil
-	}
-	return shards, err
 }
 
 func (h *handler) cardinality(ctx context.Context) error {

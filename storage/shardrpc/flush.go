@@ -24,9 +24,7 @@ type Delete struct {
 
 // FlushForDelete covers the samples in a time range that any of the deletes selects. There is at least one.
 //
-// Release 0.10.0 reads only the first selector and one ID. So several selectors follow one that covers them all: such a
-// node then flushes too often rather than too rarely. Outside a cluster, it takes the other deletes for ones that it has missed,
-// and refuses reads until it has flushed again.
+// Several selectors follow one that covers them all, because release 0.11.0 rejects a request without it.
 func FlushForDelete(t series.Tenant, r series.TimeRange, deletes ...Delete) Flush {
 	req := request{Kind: kindFlush, Tenant: t, MinT: r.MinT, MaxT: r.MaxT, Delete: deletes[0].ID}
 	if len(deletes) == 1 {

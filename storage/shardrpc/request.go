@@ -37,9 +37,8 @@ type request struct {
 	Delete    string        `json:"delete,omitempty"`  // The ID of the delete that needs the flush.
 	Deletes   []string      `json:"deletes,omitempty"` // If there are several; see FlushForDelete.
 
-	Protocol int   `json:"protocol,omitempty"` // Release 0.10.0 sends a header only if this is set. It is not checked, because that release omits it in Probe.
-	Checked  Stamp `json:"checked,omitzero"`   // From an earlier response to the same query.
-	Catalog  int64 `json:"catalog,omitempty"`  // The version of the client's snapshot.
+	Checked Stamp `json:"checked,omitzero"`  // From an earlier response to the same query.
+	Catalog int64 `json:"catalog,omitempty"` // The version of the client's snapshot.
 
 	Limit        int      `json:"limit,omitempty"`
 	NoValues     bool     `json:"no_values,omitempty"` // Only timestamps and staleness markers are needed.
