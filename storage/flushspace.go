@@ -1,8 +1,7 @@
 package storage
 
 import (
-	"syscall"
-
+	"herringbone/internal/fsys"
 	"herringbone/internal/human"
 	"herringbone/storage/reserve"
 )
@@ -32,11 +31,10 @@ func (s *Store) outgrowsDisk(g *generation) bool {
 }
 
 func (s *Store) lacksSpaceToFlush(segmentBytes int64) bool {
-	var disk syscall.Statfs_t
-	if syscall.Statfs(s.opts.Dir, &disk) != nil || disk.Blocks == 0 { // If the disk has failed, writes report it.
+	free, size, err := fsys.Space(s.opts.Dir)
+	if err != nil || size == 0 { // If the disk has failed, writes report it.
 		return false
 	}
-	free, size := int64(disk.Bavail)*disk.Bsize, int64(disk.Blocks)*disk.Bsize
 	// Generations are flushed one at a time, and their files are more compact than their segments.
 	// The size of the catalog's reserve allows for the commit, and for writes that are in progress.
 	return free < segmentBytes+reserve.SizeFor(size)

@@ -6,10 +6,9 @@ import (
 	"path/filepath"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"herringbone/adapter/datadir"
 	"herringbone/adapter/telemetry"
+	"herringbone/internal/fsys"
 	"herringbone/internal/instrument"
 	"herringbone/storage/manifest"
 )
@@ -33,9 +32,7 @@ func (n *node) walBytes() (bytes int64) {
 
 // diskSpace returns the free and total bytes of the data directory's file system.
 func (n *node) diskSpace() (free, total int64, err error) {
-	var disk unix.Statfs_t
-	err = unix.Statfs(n.options.DataDir, &disk)
-	return int64(disk.Bavail) * disk.Bsize, int64(disk.Blocks) * disk.Bsize, err
+	return fsys.Space(n.options.DataDir)
 }
 
 // checkSpace applies the compactor's reserve of disk space. The pipeline is opened before the compactor.

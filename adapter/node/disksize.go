@@ -6,11 +6,10 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"golang.org/x/sys/unix"
-
 	"herringbone/adapter/config"
 	"herringbone/adapter/datadir"
 	"herringbone/compactor"
+	"herringbone/internal/fsys"
 	"herringbone/internal/human"
 )
 
@@ -22,13 +21,11 @@ func DiskWarnings(c config.Config, dataDir string) []string {
 		return nil
 	}
 	dataDir = datadir.Absolute(dataDir)
-	var disk unix.Statfs_t
-	err := unix.Statfs(dataDir, &disk)
+	_, size, err := fsys.Space(dataDir)
 	for dir := dataDir; errors.Is(err, fs.ErrNotExist) && dir != filepath.Dir(dir); {
 		dir = filepath.Dir(dir)
-		err = unix.Statfs(dir, &disk)
+		_, size, err = fsys.Space(dir)
 	}
-	size := int64(disk.Blocks) * disk.Bsize
 	if err != nil || limit <= size { // If the disk has failed, writes report it.
 		return nil
 	}

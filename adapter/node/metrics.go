@@ -10,8 +10,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/collectors/version"
 	dto "github.com/prometheus/client_model/go"
-	"golang.org/x/sys/unix"
 
+	"herringbone/internal/fsys"
 	"herringbone/internal/instrument"
 )
 
@@ -70,18 +70,18 @@ func newRegistry() *prometheus.Registry {
 // registerDisk exposes how full the disk of the data directory is. The values are NaN
 // while there is no such directory.
 func registerDisk(reg prometheus.Registerer, dir string) {
-	figure := func(of func(unix.Statfs_t) uint64) func() float64 {
+	figure := func(of func(free, total int64) int64) func() float64 {
 		return func() float64 {
-			var disk unix.Statfs_t
-			if err := unix.Statfs(dir, &disk); err != nil {
+			free, total, err := fsys.Space(dir)
+			if err != nil {
 				return math.NaN()
 			}
-			return float64(of(disk)) * float64(disk.Bsize)
+			return float64(of(free, total))
 		}
 	}
 	f := instrument.New(reg, "herringbone_disk_")
-	f.GaugeFunc("size_bytes", "Size of the filesystem that holds the data directory.", figure(func(d unix.Statfs_t) uint64 { return d.Blocks }))
-	f.GaugeFunc("free_bytes", "Space available to the process on the filesystem that holds the data directory.", figure(func(d unix.Statfs_t) uint64 { return d.Bavail }))
+	f.GaugeFunc("size_bytes", "Size of the filesystem that holds the data directory.", figure(func(_, total int64) int64 { return total }))
+	f.GaugeFunc("free_bytes", "Space available to the process on the filesystem that holds the data directory.", figure(func(free, _ int64) int64 { return free }))
 }
 
 // registerNoStore exposes the state of the object store for a node that has none, so that rules and

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"herringbone/internal/fsys"
 	"herringbone/internal/human"
 	"herringbone/storage/bucket/cache"
 	"herringbone/storage/series"
@@ -85,18 +86,9 @@ type Options struct {
 // New returns a Disk on which nothing is claimed.
 func New(o Options) *Disk {
 	if o.Measure == nil {
-		o.Measure = spaceOf(o.Dir)
+		o.Measure = func() (free, total int64, err error) { return fsys.Space(o.Dir) }
 	}
 	return &Disk{measure: o.Measure, cache: o.Cache, dedicated: onDifferentDevices(o.Dir, o.WALDir)}
-}
-
-// spaceOf returns a function that measures the file system of a directory.
-func spaceOf(dir string) func() (free, total int64, err error) {
-	return func() (free, total int64, err error) {
-		var fs unix.Statfs_t
-		err = unix.Statfs(dir, &fs)
-		return int64(fs.Bavail) * fs.Bsize, int64(fs.Blocks) * fs.Bsize, err
-	}
 }
 
 // onDifferentDevices reports whether two directories are known to be on different file systems.

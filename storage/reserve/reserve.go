@@ -115,8 +115,8 @@ func (f *File) Restore() error {
 
 // diskHasRoom reports whether the free space would hold the whole reserve, not counting what a loan has freed. The caller holds mu.
 func (f *File) diskHasRoom() bool {
-	var disk syscall.Statfs_t
-	return !f.overQuota && syscall.Statfs(f.path, &disk) == nil && int64(disk.Bavail)*disk.Bsize >= 2*f.size
+	free, _, err := fsys.Space(f.path)
+	return !f.overQuota && err == nil && free >= 2*f.size
 }
 
 // truncate frees the reserved space beyond a size. It keeps the file, because creating one can need space too.

@@ -9,9 +9,9 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"syscall"
 	"testing"
 
+	"herringbone/internal/fsys"
 	"herringbone/storage/catalog/db"
 )
 
@@ -61,8 +61,7 @@ var migrated = sync.OnceValues(func() (content []byte, err error) {
 // /dev/shm is missing or small, as in most containers.
 func Dir(t testing.TB) string {
 	const memory, minFree = "/dev/shm", 4 << 30
-	var space syscall.Statfs_t
-	if err := syscall.Statfs(memory, &space); err != nil || space.Bavail*uint64(space.Bsize) < minFree {
+	if free, _, err := fsys.Space(memory); err != nil || free < minFree {
 		return t.TempDir()
 	}
 	dir, err := os.MkdirTemp(memory, "herringbone-")
