@@ -38,10 +38,7 @@ func (a *API) runtimeInfo() (apiv1.RuntimeInfo, error) {
 	if err != nil {
 		return apiv1.RuntimeInfo{}, err
 	}
-	dir, err := os.Getwd()
-	if err != nil {
-		return apiv1.RuntimeInfo{}, err
-	}
+	dir, _ := os.Getwd() // A node does not need it, so it may have been removed.
 	return apiv1.RuntimeInfo{
 		StartTime:           cmp.Or(a.opts.Started, a.created),
 		CWD:                 dir,

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,7 +9,6 @@ import (
 	"path/filepath"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sys/unix"
 
 	"herringbone/adapter/config"
 	"herringbone/internal/fsys"
@@ -129,21 +129,14 @@ func OpenObjectStore(cfg config.Config, reg prometheus.Registerer) (*objectstore
 }
 
 // OpenExternalBucket opens an object store other than the node's bucket. Uploads are buffered in a new directory
-// under scratch, or under the system's temporary directory if scratch is "".
+// under scratch, or under the system's temporary directory if scratch is "". Reading needs no directory.
 func OpenExternalBucket(with config.BucketConfig, scratch string) (bucket.Bucket, func() error, error) {
 	store, err := OpenObjectStore(config.Config{Bucket: with}, prometheus.NewRegistry()) // The node's metrics are about its own bucket.
 	if err != nil {
 		return nil, nil, err
 	}
-	dir, err := os.MkdirTemp(scratch, "backup")
-	if err != nil {
-		return nil, nil, err
-	}
-	b, err := cache.Open(store, dir, 1, prometheus.NewRegistry())
-	if err != nil {
-		return nil, nil, errors.Join(err, os.RemoveAll(dir))
-	}
-	return b.Direct(), func() error { return errors.Join(b.Close(), os.RemoveAll(dir)) }, nil
+	b, closeBucket := cache.Uncached(store, cmp.Or(scratch, os.TempDir()))
+	return b, closeBucket, nil
 }
 
 // OpenClient is a variable so that a test can run a node on an object store in memory.
@@ -172,9 +165,9 @@ func cacheSize(c config.CacheConfig, dir string) (int64, error) {
 
 // TenthOfDisk returns a tenth of the size of the file system that holds dir.
 func TenthOfDisk(dir string) (int64, error) {
-	var disk unix.Statfs_t
-	if err := unix.Statfs(dir, &disk); err != nil {
+	_, size, err := fsys.Space(dir)
+	if err != nil {
 		return 0, fmt.Errorf("read the disk size of %s: %w", dir, err)
 	}
-	return int64(disk.Blocks) * disk.Bsize / 10, nil
+	return size / 10, nil
 }

@@ -134,6 +134,9 @@ var (
 func (r *routes) handler() http.Handler {
 	mux := http.NewServeMux()
 	for _, route := range r.table() {
+		if strings.HasPrefix(route.pattern, "GET ") { // Request.FormValue would write a large multipart body to a temporary file.
+			route.handler = http.MaxBytesHandler(route.handler, maxForm)
+		}
 		mux.Handle(route.pattern, resolveAlias(remote.WithOTLPErrors(r.auth.Guard(route.need, failFast(route.handler)))))
 	}
 	return r.instrument(secure(rest.WithErrors(r.reportMisdirected(mux))))

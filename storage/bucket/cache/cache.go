@@ -16,6 +16,7 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -23,6 +24,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"path/filepath"
 	"strings"
 	"sync"
 	"syscall"
@@ -50,7 +52,24 @@ func Open(s Store, dir string, limit int64, reg prometheus.Registerer) (*Bucket,
 	if err != nil {
 		return nil, fmt.Errorf("open object cache: %w", err)
 	}
-	return &Bucket{copies{store: s, disk: d, ahead: newReadAhead(), fetches: make(chan struct{}, s.Concurrency())}}, nil
+	return newBucket(s, d), nil
+}
+
+func newBucket(s Store, d *disk) *Bucket {
+	return &Bucket{copies{store: s, disk: d, ahead: newReadAhead(), fetches: make(chan struct{}, s.Concurrency())}}
+}
+
+// Uncached is Bucket.Direct without a cache directory. Reading needs no disk. The first upload creates a directory under scratch,
+// which closeBucket removes.
+func Uncached(s Store, scratch string) (_ bucket.Bucket, closeBucket func() error) {
+	dir := filepath.Join(scratch, "herringbone-uploads-"+rand.Text())
+	b := newBucket(s, newDisk(dir, 1, nil))
+	return b.Direct(), func() error {
+		if _, err := os.Lstat(dir); err != nil { // On a read-only file system, RemoveAll fails even then.
+			return b.Close()
+		}
+		return errors.Join(b.Close(), os.RemoveAll(dir))
+	}
 }
 
 // Close waits for what is being fetched ahead of readers. Nobody may read any more.

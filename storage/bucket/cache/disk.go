@@ -55,11 +55,17 @@ const (
 	newDir     = "new" // Files of objects that are being written.
 )
 
-func openDisk(dir string, limit int64, reg prometheus.Registerer) (*disk, error) {
+// newDisk does not touch the directory.
+func newDisk(dir string, limit int64, reg prometheus.Registerer) *disk {
 	d := &disk{dir: dir, limit: limit, pins: map[string]int{}, derived: map[string]map[*entry]bool{}, maxDerived: maxDerived}
 	f := instrument.New(reg, "herringbone_object_cache_")
 	d.metrics = newMetrics(f)
 	d.measure(f)
+	return d
+}
+
+func openDisk(dir string, limit int64, reg prometheus.Registerer) (*disk, error) {
+	d := newDisk(dir, limit, reg)
 	if err := os.RemoveAll(filepath.Join(dir, newDir)); err != nil {
 		return nil, err
 	}
@@ -247,8 +253,8 @@ func (d *disk) remove(file string) {
 func (d *disk) temp() (*os.File, error) {
 	name := filepath.Join(d.dir, newDir, fmt.Sprint(d.temps.Add(1)))
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o644)
-	if errors.Is(err, fs.ErrNotExist) { // The directory was removed.
-		if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
+	if errors.Is(err, fs.ErrNotExist) { // The directory was removed, or is that of Uncached, which may be among other users' files.
+		if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
 			return nil, err
 		}
 		return os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o644)

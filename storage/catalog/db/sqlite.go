@@ -77,7 +77,11 @@ func makeFile(path string) (err error) {
 // sqlitePragmas: FULL syncs the write-ahead log at every commit; without it a
 // power loss takes back commits that were acknowledged.
 const sqlitePragmas = "_pragma=busy_timeout(10000)&_pragma=journal_mode(WAL)&_pragma=synchronous(FULL)" +
-	"&_pragma=foreign_keys(1)&_pragma=cell_size_check(1)&_pragma=journal_size_limit(16777216)"
+	"&_pragma=foreign_keys(1)&_pragma=cell_size_check(1)&_pragma=journal_size_limit(16777216)&" + noTemporaryFiles
+
+// noTemporaryFiles keeps the journals of savepoints and large sorts in memory. SQLite would write them to a directory such as
+// /var/tmp, which may be full or read-only while the data directory is not.
+const noTemporaryFiles = "_pragma=temp_store(MEMORY)"
 
 func openPool(path string, connections int, parameter string) (*sql.DB, error) {
 	name := url.URL{Scheme: "file", Path: path, RawQuery: sqlitePragmas + "&" + parameter}
