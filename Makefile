@@ -218,7 +218,7 @@ compiled-tools: gotestsum prometheus promtool versitygw gcs
 
 integration-packages:
 	@[ "$$(id -u)" = 0 ] || [ '$(PKG)' != ./... ] || { echo "The integration tests need root, to create network namespaces and install packages." >&2; exit 1; }
-	@.ci/require $(POSTGRES) node=nodejs npm chromium curl git groff=groff-base haproxy ip=iproute2 prometheus-alertmanager systemd-analyze=systemd
+	@.ci/require $(POSTGRES) node=nodejs npm chromium curl git groff=groff-base haproxy ip=iproute2 pgbouncer prometheus-alertmanager systemd-analyze=systemd
 
 POSTGRES = 'initdb /usr/lib/postgresql/*/bin/initdb=postgresql'
 
@@ -357,7 +357,7 @@ long-kubernetes: kubernetes-tools
 
 .PHONY: kubernetes-tools
 kubernetes-tools: $(KUBERNETES)/installed helm postgres prometheus versitygw
-	@.ci/require git ip=iproute2 openssl
+	@.ci/require git ip=iproute2 pgbouncer openssl
 
 $(KUBERNETES)/installed:
 	@command -v micromamba >/dev/null || { echo "make long-kubernetes needs micromamba on the PATH, to install Kubernetes and etcd from conda-forge." >&2; exit 1; }

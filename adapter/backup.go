@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -94,7 +93,7 @@ func (b *backupCommands) config(cfg config.Config, location string) (config.Conf
 	}
 	if b.endpoint != "" {
 		store := cfg.BackupBucket()
-		store.Endpoint, store.PathStyle = b.endpoint, strings.HasPrefix(cfg.Backup.To, "s3://")
+		store.Endpoint = b.endpoint
 		cfg.Backup.Bucket = &store
 	}
 	return cfg, cfg.ValidateBackupLocation()

@@ -64,11 +64,7 @@ func checkConfig(ctx context.Context, cli *commandLine, stdout io.Writer) error 
 			return err
 		}
 	}
-	notes, err := cfg.UpgradeNotes(cli.ConfigFile, cli.expandEnv)
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(printLabelled(stdout, "WARNING:", warnings), printLabelled(stdout, "NOTE:", notes)); err != nil {
+	if err := errors.Join(printLabelled(stdout, "WARNING:", warnings), printLabelled(stdout, "NOTE:", cfg.UpgradeNotes())); err != nil {
 		return err
 	}
 	if cli.connect {

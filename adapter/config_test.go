@@ -115,8 +115,7 @@ func TestCheckConfigCommand(t *testing.T) {
 	writeFile(t, noCertificates, fmt.Sprintf(database, good, "192.0.2.1:1', cert_file: '"+absent+"', key_file: '"+absent+"', ca_file: '"+absent))
 	writeFile(t, noBackup, "backup: {every: 5m}\n")
 	testCommand(t, "check-config", map[string]commandTest{
-		"changed default":       {[]string{configFile(t, "tenants: {mode: header}")}, 0, "NOTE: since 0.11.0, tenants.require_header defaults to true"},
-		"dropped samples":       {[]string{configFile(t, "downsampling: [{resolution: 1h, after: 1d, keep_samples: false}]")}, 0, "NOTE: since 0.11.0, queries that need samples dropped"},
+		"changed default":       {[]string{configFile(t, "bucket: {url: 's3://metrics', endpoint: 'https://minio.example', path_style: false}")}, 0, "NOTE: since 0.12.0, bucket.path_style"},
 		"removed key":           {[]string{configFile(t, "query: {split_range: true}")}, 1, `unknown key "split_range"; remove it`},
 		"file as argument":      {[]string{bad}, 1, `bad.yml: line 2: unknown key "timeoutt"`},
 		"two files":             {[]string{good, "--config.file=" + bad}, 1, "not both"},

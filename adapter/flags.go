@@ -90,7 +90,7 @@ func newCommandLine() *commandLine {
 	c.run = c.app.Command("run", "Run the server. This is the default command.").Default()
 	c.checkConfig = c.app.Command("check-config", "Validate the configuration without starting the server. It also checks the server flags that you pass. Without --connect, a missing password, secret key or cluster certificate file is only a warning.")
 	c.checkConfig.Arg("file", "Configuration file to check. Equivalent to --config.file.").StringVar(&c.checkedFile)
-	c.checkConfig.Flag("connect", "Also test the connections to the catalog and the bucket, without modifying them, and warn about OpenID Connect issuers that cannot be used.").BoolVar(&c.connect)
+	c.checkConfig.Flag("connect", "Also test the catalog database, write, read, list and delete a test object in the bucket, and warn about OpenID Connect issuers that cannot be used. It is safe while nodes are running.").BoolVar(&c.connect)
 	c.checkHealth = c.health.register(c.app)
 	c.printConfig = c.app.Command("config", "Print the effective configuration as YAML. The output combines the defaults, --config.file and flags.")
 	c.printConfig.Flag("all", "Include advanced settings.").BoolVar(&c.printed.All)

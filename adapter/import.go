@@ -372,7 +372,7 @@ func (c *importCommands) source(cfg config.Config) (s transfer.Source, closed fu
 	}
 	with := cfg.BucketAt(c.from)
 	if c.endpoint != "" {
-		with.Endpoint, with.PathStyle = c.endpoint, strings.HasPrefix(c.from, "s3://")
+		with.Endpoint = c.endpoint
 	}
 	s.Bucket, closed, err = datadir.OpenExternalBucket(with, "")
 	return s, closed, err

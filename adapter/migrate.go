@@ -85,16 +85,16 @@ func migrateStorage(ctx context.Context, f flags, from, to config.Config, stdout
 		return err
 	}
 	m := &migration{stdout: stdout, seen: map[string]bool{}}
-	if from.Bucket != to.Bucket || from.Catalog.URL != to.Catalog.URL {
+	if !from.Bucket.Equal(to.Bucket) || from.Catalog.URL != to.Catalog.URL {
 		if err := m.checkSource(ctx, f, from); err != nil {
 			return err
 		}
 	}
-	if f.ifNeeded && from.Bucket == to.Bucket && m.elsewhere != "" {
+	if f.ifNeeded && from.Bucket.Equal(to.Bucket) && m.elsewhere != "" {
 		return m.errOtherSource(from, f.DataDir)
 	}
 	var old []string // Places that nothing is needed of any more.
-	if from.Bucket != to.Bucket {
+	if !from.Bucket.Equal(to.Bucket) {
 		switch err := m.copyFiles(ctx, f, from, to); {
 		case err == nil:
 			old = append(old, "the files in "+bucketPlace(from, f.DataDir))

@@ -205,7 +205,8 @@ type PartitionTag struct {
 // CatalogConfig is the section catalog.
 type CatalogConfig struct {
 	// Connection URL for PostgreSQL 15 or later, in the form `postgres://user:password@host:port/database`. It
-	// can include PostgreSQL parameters such as `?sslmode=verify-full`. The password is redacted in all output.
+	// can include PostgreSQL parameters such as `?sslmode=verify-full`, or `?host=/socket/dir` with an empty
+	// host, and can list several hosts. The password is redacted in all output.
 	URL URL `yaml:"url,omitempty"`
 	// File that contains the password, as an alternative to putting it in the URL. The file is read for
 	// each new connection.
@@ -266,9 +267,10 @@ type BucketConfig struct {
 	Endpoint string `yaml:"endpoint,omitempty"`
 	// S3 region. If unset, it is detected from the bucket.
 	Region string `yaml:"region,omitempty"`
-	// Use path-style S3 requests instead of virtual-hosted-style requests. Most S3-compatible stores other
-	// than AWS require this.
-	PathStyle bool `yaml:"path_style,omitempty"`
+	// Whether S3 requests have the bucket in the path (true) or in the host name (false). If unset, it is in
+	// the host name for Amazon, Google and Alibaba, and otherwise in the path. It is always in the path if the
+	// endpoint is an IP address or a host name without a dot.
+	PathStyle *bool `yaml:"path_style,omitempty"`
 	// S3 access key ID, or Azure storage account name (also read from AZURE_STORAGE_ACCOUNT). If no secret
 	// is configured, credentials are looked up in the following order. S3: environment variables
 	// (AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN), `~/.aws/credentials`

@@ -204,7 +204,7 @@ type Shared struct {
 	Bucket    string `json:"bucket"`  // Its URL, as what follows.
 	Endpoint  string `json:"endpoint,omitempty"`
 	Region    string `json:"region,omitempty"`
-	PathStyle bool   `json:"path_style,omitempty"`
+	PathStyle *bool  `json:"path_style,omitempty"`
 	AccessKey string `json:"access_key,omitempty"`
 	SecretKey string `json:"secret_key,omitempty"`
 	Replicas  int    `json:"replicas"`
@@ -229,7 +229,7 @@ func (c Config) Shared(secrets bool) (Shared, error) {
 		s.Catalog, s.AccessKey, s.SecretKey = address, b.AccessKey, secret
 		return s, nil
 	}
-	u, err := url.Parse(address)
+	u, err := splitCatalogURL(address)
 	if err != nil || replacePassphrase(u, "") != nil {
 		return Shared{}, errCatalogURL
 	}
@@ -243,13 +243,13 @@ func (c Config) Shared(secrets bool) (Shared, error) {
 func (c Config) Join(s Shared) (Config, error) {
 	if c.Catalog.URL == "" {
 		c.Catalog.URL = URL(s.Catalog)
-		if u, err := url.Parse(s.Catalog); err == nil && c.Catalog.PasswordFile != "" && u.User != nil {
+		if u, err := splitCatalogURL(s.Catalog); err == nil && c.Catalog.PasswordFile != "" && u.User != nil {
 			u.User = url.User(u.User.Username()) // The file may get another password later.
 			c.Catalog.URL = URL(u.String())
 		}
 	}
 	if b := &c.Bucket; b.URL == "" {
-		b.URL, b.Endpoint, b.Region, b.PathStyle = s.Bucket, cmp.Or(b.Endpoint, s.Endpoint), cmp.Or(b.Region, s.Region), b.PathStyle || s.PathStyle
+		b.URL, b.Endpoint, b.Region, b.PathStyle = s.Bucket, cmp.Or(b.Endpoint, s.Endpoint), cmp.Or(b.Region, s.Region), cmp.Or(b.PathStyle, s.PathStyle)
 		b.AccessKey = cmp.Or(b.AccessKey, s.AccessKey)
 		if b.SecretKeyFile == "" {
 			b.SecretKey = cmp.Or(b.SecretKey, Secret(s.SecretKey))

@@ -623,7 +623,10 @@ func (c CatalogConfig) Embedded() bool { return c.URL == "" }
 
 // Address returns the URL with the password, which may be in a file. It is a secret.
 func (c CatalogConfig) Address() (string, error) {
-	u, err := url.Parse(string(c.URL))
+	if c.Embedded() {
+		return "", nil
+	}
+	u, err := splitCatalogURL(string(c.URL))
 	if err != nil {
 		return "", errCatalogURL
 	}
@@ -644,7 +647,7 @@ func (c CatalogConfig) Connection() (string, error) {
 	if err != nil || c.PasswordFile == "" {
 		return address, err
 	}
-	u, err := url.Parse(string(c.URL))
+	u, err := splitCatalogURL(string(c.URL))
 	if err != nil {
 		return "", errCatalogURL
 	}
@@ -666,8 +669,6 @@ func (c CatalogConfig) Name() (string, error) {
 	return name, nil
 }
 
-var errCatalogURL = fmt.Errorf("catalog.url must have the form postgres://user@host:port/database")
-
 func (c CatalogConfig) validate() error {
 	name := strings.ContainsFunc(c.Node, func(r rune) bool { return !unicode.IsPrint(r) || r == ' ' || r == '/' })
 	if name || len(c.Node) > 253 { // As long as a name in DNS.
@@ -676,9 +677,12 @@ func (c CatalogConfig) validate() error {
 	if c.Embedded() {
 		return nil
 	}
-	u, err := url.Parse(string(c.URL))
-	if err != nil || u.Scheme != "postgres" && u.Scheme != "postgresql" || u.Host == "" || strings.Trim(u.Path, "/") == "" || u.Query().Has("password") {
+	u, err := splitCatalogURL(string(c.URL))
+	if err != nil || u.Scheme != "postgres" && u.Scheme != "postgresql" {
 		return errCatalogURL
+	}
+	if u.Query().Has("password") {
+		return errors.New("catalog.url cannot have a password parameter: put the password after the user, or in catalog.password_file")
 	}
 	if _, has := u.User.Password(); has && c.PasswordFile != "" {
 		return fmt.Errorf("catalog.password_file cannot be set when catalog.url contains a password")
@@ -736,21 +740,39 @@ func (b BucketConfig) store() (StoreOptions, error) {
 	switch u.Scheme {
 	case "s3":
 		return objectstore.S3Options{
-			Bucket: u.Host, Prefix: prefix, Endpoint: b.Endpoint, Region: b.Region, PathStyle: b.PathStyle,
+			Bucket: u.Host, Prefix: prefix, Endpoint: b.Endpoint, Region: b.Region, Addressing: b.addressing(),
 			AccessKey: b.AccessKey, SecretKey: secret, CAFile: b.CAFile, SkipVerify: b.InsecureSkipVerify,
 		}, nil
 	case "azure":
 		return objectstore.AzureOptions{
 			Container: u.Host, Prefix: prefix, Endpoint: b.Endpoint, Account: b.AccessKey, Key: secret,
 			CAFile: b.CAFile, SkipVerify: b.InsecureSkipVerify,
-		}, b.onlyS3(b.Region != "", b.PathStyle)
+		}, b.onlyS3(b.Region != "", b.addressing() == objectstore.PathStyle)
 	case "gs":
 		return objectstore.GCSOptions{
 			Bucket: u.Host, Prefix: prefix, Endpoint: b.Endpoint, Credentials: secret,
 			CAFile: b.CAFile, SkipVerify: b.InsecureSkipVerify,
-		}, b.onlyS3(b.Region != "", b.PathStyle, b.AccessKey != "")
+		}, b.onlyS3(b.Region != "", b.addressing() == objectstore.PathStyle, b.AccessKey != "")
 	}
 	return nil, errBucketURL
+}
+
+func (b BucketConfig) addressing() objectstore.Addressing {
+	switch {
+	case b.PathStyle == nil:
+		return objectstore.AutoAddressing
+	case *b.PathStyle:
+		return objectstore.PathStyle
+	}
+	return objectstore.VirtualHosted
+}
+
+// Equal reports whether two blocks have the same settings. The == operator would compare the addresses of path_style.
+func (b BucketConfig) Equal(other BucketConfig) bool { return reflect.DeepEqual(b, other) }
+
+// WritesBucket is false for a node that only reads the files and the catalog log that other nodes write.
+func (c Config) WritesBucket() bool {
+	return c.Catalog.Embedded() || c.Roles.Has(Ingest) || c.Compacts()
 }
 
 var errBucketURL = errors.New("bucket.url must have the form s3://bucket/prefix, azure://container/prefix or gs://bucket/prefix")

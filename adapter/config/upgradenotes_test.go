@@ -1,46 +1,30 @@
 package config
 
 import (
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 )
 
 func TestUpgradeNotes(t *testing.T) {
-	const shared = "catalog: {url: 'postgres://a@localhost/x'}\nbucket: {url: 's3://b'}\n"
-	const receivers = "remote_write: [{url: 'http://a', send_native_histograms: false}, {url: 'http://b'}]"
+	const minio = "endpoint: 'https://minio.example:9000'"
 	for text, want := range map[string][]string{
-		"":                        nil,
-		"tenants: {mode: header}": {"require_header"},
-		"tenants: {mode: header, require_header: true}":      nil,
-		"postgres: {dialect: duckdb}":                        nil,
-		"postgres: {listen: ':5433', dialect: duckdb}":       {"$1::int"},
-		"postgres: {listen: ':5433', dialect: postgresql}":   {"count_star()"},
-		"postgres: {listen: ':5433'}":                        {"postgres.dialect defaults"},
-		"flight: {listen: ':8815'}":                          {"Flight SQL"},
-		"flight: {listen: ':8815'}\ntenants: {mode: token}":  nil,
-		"forward: {" + receivers + "}":                       {"all_tenants", "remote_write[1].send_native_histograms"},
-		"forward: {all_tenants: false, " + receivers + "}":   {"remote_write[1].send_native_histograms"},
-		"forward: {" + receivers + "}\ntenants: {mode: off}": {"remote_write[1].send_native_histograms"},
-		shared + "roles: [query]":                            {"outside a cluster"},
-		shared + "roles: [query]\ncluster: {replicas: 3}":    nil,
-		shared + "roles: [ingest]":                           {"query.memory defaults"},
-		shared + "roles: [ingest]\nquery: {memory: 1GiB}":    nil,
-		shared: nil,
+		"": nil,
+		"bucket: {url: 's3://metrics', " + minio + "}":                                    nil,
+		"bucket: {url: 's3://metrics', path_style: true, " + minio + "}":                  nil,
+		"bucket: {url: 's3://metrics', path_style: false, " + minio + "}":                 {" bucket.path_style"},
+		"bucket: {url: 's3://metrics', path_style: false}":                                nil,
+		"bucket: {url: 's3://metrics.example', path_style: false}":                        {" bucket.path_style"},
+		"bucket: {url: 'gs://metrics', path_style: false}":                                nil,
+		"bucket: {url: 's3://metrics', path_style: false, endpoint: 'http://minio:9000'}": nil,
+		"backup: {to: 's3://backups', bucket: {path_style: false, " + minio + "}}":        {"backup.bucket.path_style"},
 	} {
-		file := filepath.Join(t.TempDir(), "herringbone.yml")
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		c, err := Load(file)
-		if err != nil {
+		c := Default()
+		if err := parseConfig([]byte(text), &c); err != nil {
 			t.Errorf("%s: %v", text, err)
-			continue
 		}
-		if got, err := c.UpgradeNotes(file, false); err != nil || !slices.EqualFunc(got, want, strings.Contains) {
-			t.Errorf("%s: got %q and %v, want notes about %q", text, got, err, want)
+		if got := c.UpgradeNotes(); !slices.EqualFunc(got, want, strings.Contains) {
+			t.Errorf("%s: got %q, want notes about %q", text, got, want)
 		}
 	}
 }

@@ -113,11 +113,11 @@ func (u URL) MarshalYAML() (any, error) { return u.String(), nil }
 
 // String hides the passwords, and all of what is no URL.
 func (u URL) String() string {
-	parsed, err := url.Parse(string(u))
+	parsed, err := splitCatalogURL(string(u))
 	switch {
 	case u == "":
 		return ""
-	case err != nil || parsed.Host == "" || replacePassphrase(parsed, "xxxxx") != nil:
+	case err != nil || parsed.Query().Has("password") || replacePassphrase(parsed, "xxxxx") != nil:
 		return redacted
 	}
 	return parsed.Redacted()

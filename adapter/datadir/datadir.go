@@ -94,7 +94,7 @@ func Open(ctx context.Context, cfg config.Config, dir string, how Access, d Desc
 	if how == Serve {
 		opened.guard, o.Verify, o.Commits = g, g.Verify, g.Commits()
 		o.Later, o.NeedsDatabase = true, CheckExists(cfg, dir) != nil // A first start with a wrong address must fail.
-		o.Log.ReadOnly = !cfg.Catalog.Embedded() && !cfg.Roles.Has(config.Ingest) && !cfg.Compacts()
+		o.Log.ReadOnly = !cfg.WritesBucket()
 		// After a start or a database failover, even queries from memory wait for these requests, which the node repeats anyway.
 		o.Log.Bucket, own.Bucket = bucket.FailFast(o.Log.Bucket), bucket.FailFast(own.Bucket)
 	}

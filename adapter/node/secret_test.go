@@ -30,7 +30,7 @@ func TestRenewedSecret(t *testing.T) {
 	}
 	write("first")
 	c := config.Default()
-	c.Bucket.URL, c.Bucket.Endpoint, c.Bucket.Region, c.Bucket.PathStyle = "s3://metrics", s.URL, "eu-west-1", true
+	c.Bucket.URL, c.Bucket.Endpoint, c.Bucket.Region, c.Bucket.PathStyle = "s3://metrics", s.URL, "eu-west-1", new(true)
 	c.Bucket.AccessKey, c.Bucket.SecretKeyFile = "key", file
 	store, err := datadir.OpenObjectStore(c, nil)
 	if err != nil {

@@ -343,7 +343,7 @@ type objects struct {
 func openObjects(server, prefix string) (*objects, error) {
 	o := objectstore.Default()
 	c, err := objectstore.NewS3(objectstore.S3Options{
-		Bucket: workload.S3Bucket, Prefix: prefix, Endpoint: server, Region: workload.S3Region, PathStyle: true,
+		Bucket: workload.S3Bucket, Prefix: prefix, Endpoint: server, Region: workload.S3Region, Addressing: objectstore.PathStyle,
 		AccessKey: workload.S3AccessKey, SecretKey: workload.S3SecretKey,
 	}, o.Requests)
 	if err != nil {

@@ -175,13 +175,16 @@ func OpenPostgres(ctx context.Context, url string, o Options, reg prometheus.Reg
 }
 
 // ReachPostgres connects to the database of a URL as OpenPostgres does, and changes nothing. It
-// returns the place of the database, without a password.
-func ReachPostgres(ctx context.Context, url string) (place string, err error) {
+// returns the place of the database, without a password. If writes is true, the user must be able to create or change the catalog.
+func ReachPostgres(ctx context.Context, url string, writes bool) (place string, err error) {
 	d, err := db.OpenPostgres(url)
 	if err != nil {
 		return "", err
 	}
-	return d.Place, errors.Join(d.Reach(ctx), d.Close())
+	if err = d.Reach(ctx); err == nil && writes {
+		err = checkWritable(ctx, d)
+	}
+	return d.Place, errors.Join(err, d.Close())
 }
 
 // openDatabase opens the catalog in d. It closes d after an error.

@@ -30,6 +30,11 @@ func CheckEmptyPostgres(ctx context.Context, url string) (err error) {
 			return series.Errorf(ErrOccupied, "the database %s already contains a catalog: set catalog.url to an empty database", d.Place)
 		}
 	}
+	return checkWritable(ctx, d)
+}
+
+// checkWritable returns an error unless the user can create or fill the tables in PostgreSQL.
+func checkWritable(ctx context.Context, d *db.DB) error {
 	allowed, err := d.MayCreate(ctx)
 	if err != nil {
 		return fmt.Errorf("check the database %s: %w", d.Place, err)

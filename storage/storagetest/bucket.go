@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,14 +19,17 @@ import (
 
 // This file holds the tests that every bucket.Bucket passes.
 
+// RacingWriters is the test that a store without conditional writes cannot pass.
+const RacingWriters = "one of many writers of a name commits"
+
 // RunBucket tests a kind of bucket; open returns an empty one each time.
-func RunBucket(t *testing.T, open func(t *testing.T) bucket.Bucket) {
+func RunBucket(t *testing.T, open func(t *testing.T) bucket.Bucket, except ...string) {
 	for name, test := range map[string]func(*testing.T, bucket.Bucket){
 		"what is committed is read back":                  testRoundTrip,
 		"nothing is seen before commit":                   testInvisible,
 		"an aborted object never was":                     testAbort,
 		"an object is never replaced":                     testExists,
-		"one of many writers of a name commits":           testRace,
+		RacingWriters:                                     testRace,
 		"an ended context does not commit":                testContext,
 		"deleted is no longer there, and may be repeated": testDelete,
 		"listing is by prefix and in order":               testList,
@@ -33,7 +37,9 @@ func RunBucket(t *testing.T, open func(t *testing.T) bucket.Bucket) {
 		"unusable names are refused":                      testNames,
 		"readers do not disturb each other":               testReaders,
 	} {
-		t.Run(name, func(t *testing.T) { test(t, open(t)) })
+		if !slices.Contains(except, name) {
+			t.Run(name, func(t *testing.T) { test(t, open(t)) })
+		}
 	}
 }
 

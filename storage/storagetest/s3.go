@@ -51,7 +51,7 @@ func StartS3(t testing.TB) *S3 {
 
 // Options lead to its bucket.
 func (s *S3) Options() objectstore.S3Options {
-	return objectstore.S3Options{Bucket: S3Bucket, Endpoint: s.URL, Region: "us-east-1", PathStyle: true, AccessKey: AccessKey, SecretKey: SecretKey}
+	return objectstore.S3Options{Bucket: S3Bucket, Endpoint: s.URL, Region: "us-east-1", Addressing: objectstore.PathStyle, AccessKey: AccessKey, SecretKey: SecretKey}
 }
 
 // Kill ends the process; its objects stay.

@@ -33,3 +33,27 @@ func TestHosts(t *testing.T) {
 		}
 	}
 }
+
+func TestAddressing(t *testing.T) {
+	for _, tt := range []struct {
+		addressing     Addressing
+		endpoint, want string
+	}{
+		{VirtualHosted, "https://storage.example", "metrics.storage.example/x"},
+		{VirtualHosted, "http://storage.example:9000", "metrics.storage.example:9000/x"},
+		{VirtualHosted, "http://minio:9000", "minio:9000/metrics/x"},
+		{VirtualHosted, "http://127.0.0.1:9000", "127.0.0.1:9000/metrics/x"},
+		{VirtualHosted, "http://[::ffff:127.0.0.1]:9000", "[::ffff:127.0.0.1]:9000/metrics/x"},
+		{AutoAddressing, "https://storage.example", "storage.example/metrics/x"},
+		{PathStyle, "https://s3.eu-west-1.amazonaws.com", "s3.eu-west-1.amazonaws.com/metrics/x"},
+	} {
+		c, err := NewS3(S3Options{Bucket: "metrics", Endpoint: tt.endpoint, Addressing: tt.addressing, Region: "eu-west-1", AccessKey: "a", SecretKey: "b"}, 4)
+		if err != nil {
+			t.Fatal(err)
+		}
+		u, err := c.core.PresignedGetObject(t.Context(), "metrics", "x", time.Minute, nil) // It sends nothing.
+		if err != nil || u.Host+u.Path != tt.want {
+			t.Errorf("%+v: got %v, %v", tt, u, err)
+		}
+	}
+}

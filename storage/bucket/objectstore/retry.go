@@ -212,7 +212,7 @@ var errStalled = errors.New("the request timed out (bucket.timeout)")
 
 type progressKey struct{}
 
-// reportProgress tells the call of a context that data has arrived. It must be called on the goroutine of Client.Get.
+// reportProgress tells the call of a context that data has arrived. It must be called on the goroutine of Client.Get or List.
 func reportProgress(ctx context.Context) {
 	if report, ok := ctx.Value(progressKey{}).(func()); ok {
 		report()

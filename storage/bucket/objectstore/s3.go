@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/netip"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -54,8 +56,8 @@ func NewS3(o S3Options, requests int) (*S3, error) {
 		return nil, fmt.Errorf("S3: %w", err)
 	}
 	core, err := minio.NewCore(host, &minio.Options{
-		Creds: o.credentials(&http.Client{Transport: t, Timeout: renewalTimeout}), Secure: secure, Transport: t, Region: o.Region,
-		BucketLookup: o.lookup(),
+		Creds: o.credentials(&http.Client{Transport: t, Timeout: renewalTimeout}), Secure: secure, Transport: s3Transport{t}, Region: o.Region,
+		BucketLookup: o.lookup(host),
 		MaxRetries:   1, // Store knows when to try again.
 	})
 	if err != nil {
@@ -112,7 +114,7 @@ func (c *S3) ifNew(ctx context.Context, name string, o minio.PutObjectOptions, m
 	if !c.looks.Load() {
 		conditional := o
 		conditional.SetMatchETagExcept("*")
-		if err := make(conditional); minio.ToErrorResponse(err).StatusCode != http.StatusNotImplemented {
+		if err := make(conditional); !notImplemented(err) {
 			return classifyS3(err)
 		}
 	}
@@ -129,6 +131,12 @@ func (c *S3) ifNew(ctx context.Context, name string, o minio.PutObjectOptions, m
 	return classifyS3(err)
 }
 
+// notImplemented reports whether a server lacks a feature. Some send the code with another status than 501, and some send no code.
+func notImplemented(err error) bool {
+	r := minio.ToErrorResponse(err)
+	return r.Code == "NotImplemented" || r.StatusCode == http.StatusNotImplemented
+}
+
 // Copy implements Client. The server computes the checksum of the copy.
 func (c *S3) Copy(ctx context.Context, from Client, name string, sha256 [32]byte) error {
 	source, ok := from.(*S3)
@@ -137,7 +145,7 @@ func (c *S3) Copy(ctx context.Context, from Client, name string, sha256 [32]byte
 	}
 	_, err := c.core.Client.CopyObject(ctx, minio.CopyDestOptions{Bucket: c.bucket, Object: c.key(name), ChecksumType: minio.ChecksumSHA256},
 		minio.CopySrcOptions{Bucket: source.bucket, Object: source.key(name)})
-	if r := minio.ToErrorResponse(err); r.StatusCode/100 == 4 || r.StatusCode == http.StatusNotImplemented {
+	if minio.ToErrorResponse(err).StatusCode/100 == 4 || notImplemented(err) {
 		return fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
 	}
 	if err != nil {
@@ -162,11 +170,14 @@ func (c *S3) Get(ctx context.Context, name string, p []byte, off int64) (size in
 	if err := o.SetRange(off, off+int64(len(p))-1); err != nil {
 		return 0, err
 	}
-	body, _, header, err := c.core.GetObject(ctx, c.bucket, c.key(name), o)
+	body, info, header, err := c.core.GetObject(ctx, c.bucket, c.key(name), o)
 	if err != nil {
 		return 0, classifyS3(err)
 	}
 	defer body.Close() // Only read.
+	if header.Get("Content-Range") == "" {
+		return readWhole(ctx, info.Size, body, p, off)
+	}
 	return readRange(ctx, header.Get("Content-Range"), body, p, off)
 }
 
@@ -192,14 +203,12 @@ const pageSize = 1000 // What S3 returns at most.
 
 // List implements Client. A page is asked for by the name before it.
 func (c *S3) List(ctx context.Context, prefix, after string) (objects []bucket.Info, next string, err error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // The library would ask for the next page.
 	o := minio.ListObjectsOptions{Prefix: c.key(prefix), Recursive: true, MaxKeys: pageSize}
 	if after != "" {
 		o.StartAfter = c.key(after)
 	}
 	objects = make([]bucket.Info, 0, pageSize)
-	for i := range c.core.Client.ListObjects(ctx, c.bucket, o) {
+	for i := range c.core.Client.ListObjectsIter(ctx, c.bucket, o) {
 		if i.Err != nil {
 			return nil, "", classifyS3(i.Err)
 		}
@@ -210,7 +219,7 @@ func (c *S3) List(ctx context.Context, prefix, after string) (objects []bucket.I
 			break
 		}
 	}
-	return objects, next, ctx.Err()
+	return objects, next, ctx.Err() // The iterator ends without an error when the context does.
 }
 
 // Begin implements multipart.
@@ -253,20 +262,21 @@ func (c *S3) Cancel(ctx context.Context, name, upload string) error {
 	return classifyS3(c.core.AbortMultipartUpload(ctx, c.bucket, c.key(name), upload))
 }
 
-// classifyS3 turns the answers of a server into the errors of objectstore.
+// classifyS3 turns the answers of a server into the errors of objectstore. The status is 200 if the server fails after it has
+// started to respond, so the code counts too.
 func classifyS3(err error) error {
 	if err == nil {
 		return nil
 	}
 	r := minio.ToErrorResponse(err)
 	switch {
-	case r.Code == "NoSuchKey", r.Code == "NoSuchVersion":
+	case r.Code == "NoSuchKey", r.Code == "NoSuchVersion", r.Code == "NotFound":
 		return bucket.ErrNotFound
 	case r.Code == "PreconditionFailed", r.StatusCode == http.StatusPreconditionFailed:
 		return bucket.ErrExists
 	case r.Code == "RequestTimeTooSkewed", r.Code == "RequestTimeout", r.Code == "XAmzContentSHA256Mismatch", r.Code == "BadDigest":
 		return err // The clock may be set, the bytes may arrive whole next time.
-	case r.StatusCode == http.StatusUnauthorized, r.StatusCode == http.StatusForbidden, r.Code == "NoSuchBucket":
+	case r.StatusCode == http.StatusUnauthorized, r.StatusCode == http.StatusForbidden, r.Code == "AccessDenied", r.Code == "NoSuchBucket":
 		return fmt.Errorf("%w: %w", ErrDenied, err)
 	case r.StatusCode == http.StatusTooManyRequests, strings.HasPrefix(r.Code, "SlowDown"),
 		// A HEAD's answer has no code, but a store numbers its answers and a proxy before it does not.
@@ -282,10 +292,9 @@ type S3Options struct {
 	// Prefix is what the keys of all objects begin with, without a slash at its end.
 	Prefix string
 	// Endpoint is the server's URL; empty: Amazon's.
-	Endpoint string
-	Region   string // Empty: the server is asked.
-	// PathStyle puts the bucket's name into the path instead of the host's name.
-	PathStyle bool
+	Endpoint   string
+	Region     string // Empty: the server is asked.
+	Addressing Addressing
 	// AccessKey and SecretKey are the credentials. If they are empty they are looked for
 	// in the environment (AWS_ACCESS_KEY_ID …), in the files that AWS' tools read, and
 	// in the role of the instance, in this order.
@@ -295,6 +304,18 @@ type S3Options struct {
 	// SkipVerify trusts every server.
 	SkipVerify bool
 }
+
+// Addressing says where requests have the name of the bucket.
+type Addressing int
+
+const (
+	// AutoAddressing is VirtualHosted for the providers that are known to support it, and otherwise PathStyle.
+	AutoAddressing Addressing = iota
+	// PathStyle puts it in the path.
+	PathStyle
+	// VirtualHosted puts it in the host name, unless the endpoint is an IP address or a name without a dot.
+	VirtualHosted
+)
 
 // Validate names what cannot work. Errors never hold a secret.
 func (o S3Options) Validate() error {
@@ -356,11 +377,31 @@ func sharedCredentialsFile() string {
 	return name
 }
 
-func (o S3Options) lookup() minio.BucketLookupType {
-	if o.PathStyle {
-		return minio.BucketLookupPath
+func (o S3Options) lookup(host string) minio.BucketLookupType {
+	switch {
+	case o.Addressing == AutoAddressing:
+		return minio.BucketLookupAuto
+	case o.Addressing == VirtualHosted && canHaveSubdomains(host):
+		return minio.BucketLookupDNS
 	}
-	return minio.BucketLookupAuto
+	return minio.BucketLookupPath
+}
+
+// canHaveSubdomains is false for an IP address, and for a name such as localhost or that of a container. host may have a port.
+func canHaveSubdomains(host string) bool {
+	name := (&url.URL{Host: host}).Hostname()
+	_, notAddress := netip.ParseAddr(name)
+	return notAddress != nil && strings.Contains(name, ".")
+}
+
+// ForcesVirtualHost reports whether requests are virtual-hosted although they would not be with AutoAddressing.
+func (o S3Options) ForcesVirtualHost() bool {
+	host, secure, err := o.server()
+	server := url.URL{Scheme: "http", Host: host}
+	if secure {
+		server.Scheme = "https"
+	}
+	return err == nil && o.lookup(host) == minio.BucketLookupDNS && !s3utils.IsVirtualHostSupported(server, o.Bucket)
 }
 
 const (

@@ -339,7 +339,7 @@ var (
 )
 
 // Client makes requests to one bucket of an object store. Each call is one request at most, but
-// for Copy, and for a look before an object is made where the store needs that. Names are those of
+// for Copy, for List if pages are short, and for a look before an object is made where the store needs that. Names are those of
 // bucket.CheckName.
 //
 // Concurrency: every method may be called from any goroutine.

@@ -119,6 +119,11 @@ func (d *DB) Reach(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if d.isPostgres() {
+		if err := d.checkSessions(ctx); err != nil {
+			return err
+		}
+	}
 	if err := d.write.PingContext(ctx); err != nil {
 		return d.classify(err)
 	}

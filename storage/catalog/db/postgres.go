@@ -1,6 +1,7 @@
 package db
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"database/sql/driver"
@@ -10,6 +11,7 @@ import (
 	"maps"
 	"net"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -71,7 +73,7 @@ func OpenPostgres(url string) (*DB, error) {
 		return nil, errors.Join(fmt.Errorf("prepare migrations: %w", err), db.Close())
 	}
 	return &DB{
-		Place:       fmt.Sprintf("%s on PostgreSQL at %s:%d", config.Database, config.Host, config.Port),
+		Place:       fmt.Sprintf("%s on PostgreSQL at %s", cmp.Or(config.Database, config.User), servers(config)),
 		shared:      true,
 		listening:   config,
 		Fingerprint: `(SELECT oid || '/' || extract(epoch FROM pg_postmaster_start_time()) FROM pg_database WHERE datname = current_database())`,
@@ -82,6 +84,17 @@ func OpenPostgres(url string) (*DB, error) {
 		// PostgreSQL has no check that every user may run; each row has a checksum.
 		Damage: func(context.Context, bool) ([]string, error) { return nil, nil },
 	}, nil
+}
+
+// servers lists the addresses of which each connection uses the first that accepts it.
+func servers(config *pgx.ConnConfig) string {
+	_, first := pgconn.NetworkAddress(config.Host, config.Port)
+	addresses := []string{first}
+	for _, fallback := range config.Fallbacks {
+		_, address := pgconn.NetworkAddress(fallback.Host, fallback.Port)
+		addresses = append(addresses, address)
+	}
+	return strings.Join(slices.Compact(addresses), " or ") // A server is there twice if TLS is optional.
 }
 
 // passwordFile is a parameter of the URL that the server does not get.
@@ -137,6 +150,8 @@ func classifyPostgres(err error) error {
 		// Our statements are fixed, so it is the tables that are not ours any more.
 		code == "42P01" || code == "42703":
 		return series.Errorf(series.ErrCorrupt, "catalog is corrupt: %w", err)
+	case code == "42P05", code == "26000": // The session has a prepared statement of another connection, or lacks one of this.
+		return series.Errorf(series.ErrOverload, "%w: %w. If a connection pooler is in transaction mode, %s", ErrUnavailable, err, sessionModeAdvice)
 	// What is too long for an index; what is no value of a column; what a constraint forbids.
 	case code == "54000", code[:2] == "22", code[:2] == "23":
 		return fmt.Errorf("%w: %w", errRefused, err)
