@@ -176,15 +176,19 @@ func checkExponential(p pmetric.ExponentialHistogramDataPoint) error {
 // defaultZeroThreshold is the threshold of every exponential histogram that a release up to 0.11.0 has stored.
 const defaultZeroThreshold = 1e-128
 
-// setDefaultZeroThreshold gives p a threshold if its sender has set none, unless the zero bucket would then overlap another.
-// Prometheus stores 0 instead. But PromQL reads a falling threshold as a counter reset, so rate() would count all earlier
-// observations again wherever a stored series continues with 0.
+// maxNominalThreshold is the default of Prometheus' client libraries. Like 0, it only means that the sender has chosen no threshold.
+const maxNominalThreshold = 0x1p-128
+
+// setDefaultZeroThreshold gives p a threshold if its sender has chosen none, unless the zero bucket would then overlap another.
+// Prometheus stores what was sent instead. But PromQL reads a falling threshold as a counter reset, so rate() would count all earlier
+// observations again wherever a stored series continues with 0, or on a node that has not been upgraded yet.
 func setDefaultZeroThreshold(p pmetric.ExponentialHistogramDataPoint) {
 	overlaps := func(b pmetric.ExponentialHistogramDataPointBuckets) bool {
 		lowerBound := math.Exp2(math.Ldexp(float64(b.Offset()), -int(p.Scale())))
 		return b.BucketCounts().Len() > 0 && lowerBound < defaultZeroThreshold
 	}
-	if p.ZeroThreshold() == 0 && !overlaps(p.Positive()) && !overlaps(p.Negative()) {
+	isNominal := p.ZeroThreshold() >= 0 && p.ZeroThreshold() <= maxNominalThreshold
+	if isNominal && !overlaps(p.Positive()) && !overlaps(p.Negative()) {
 		p.SetZeroThreshold(defaultZeroThreshold)
 	}
 }

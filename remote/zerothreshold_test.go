@@ -76,6 +76,7 @@ func TestOTLPZeroThreshold(t *testing.T) {
 	}{
 		"that of the sender":                    {0.25, 0, 0.25},
 		"none, so stored series must continue":  {0, 0, 1e-128},
+		"the default of Prometheus' clients":    {0x1p-128, 0, 1e-128},
 		"none, with a bucket above the default": {0, -425, 1e-128},
 		"none, with a bucket below the default": {0, -426, 0},
 	} {

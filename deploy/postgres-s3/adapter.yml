@@ -10,7 +10,7 @@
 bucket:
   # Bucket name and object key prefix.
   url: s3://metrics/herringbone
-  # Omit the endpoint for Amazon S3. Most other S3-compatible servers also need path_style.
+  # Omit the endpoint for Amazon S3.
   endpoint: https://s3.example.com
   region: eu-central-1
   path_style: true
