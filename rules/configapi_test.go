@@ -86,3 +86,28 @@ func TestChangesDoNotReadAllGroups(t *testing.T) {
 		t.Errorf("tenants without groups: %v", m.Tenants())
 	}
 }
+
+// Release 0.11.0 accepted an empty selector in info.
+func TestStoredGroupSurvivesARejectedExpression(t *testing.T) {
+	const rejected = "info(up, {})"
+	c := &countingCatalog{rows: []catalog.RuleGroup{{
+		Tenant: "t", Namespace: "n", Name: "g", Definition: "{name: g, rules: [{record: old, expr: '" + rejected + "'}, {alert: Down, expr: up == 0}]}",
+	}}}
+	c.version.Number++
+	m, err := New(Options{
+		Catalog: c, CatalogOutage: func() error { return nil }, Deletions: func() series.Deletions { return nil }, Logger: slog.New(slog.DiscardHandler),
+	}, Settings{Parser: storedParser})
+	if err != nil {
+		t.Fatal(err)
+	}
+	groups, err := m.groupsOf(t.Context(), "t")
+	if err != nil || len(groups) != 1 || len(groups[0].rules) != 2 {
+		t.Fatalf("got %v, %v", groups, err)
+	}
+	if text := groups[0].rules[0].text; text != rejected { // Evaluating it reports the parser's error.
+		t.Errorf("the rule would evaluate %s", text)
+	}
+	if _, err := parseGroup([]byte(c.rows[0].Definition), "t", "n", storedParser); err == nil {
+		t.Error("a new group can have this expression")
+	}
+}

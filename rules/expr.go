@@ -241,3 +241,18 @@ func (p *recordingParser) ParseExpr(text string) (_ parser.Expr, err error) {
 	p.expr, err = p.Parser.ParseExpr(text)
 	return p.expr, err
 }
+
+// lenientParser accepts an expression that another version has stored, but that this one rejects. Its rule then fails at each
+// evaluation, where its owner can see and correct it, and the rest of its group keeps running.
+type lenientParser struct{ parser.Parser }
+
+// rejectedExpr stands for an expression that lenientParser could not parse.
+var rejectedExpr parser.Expr = &parser.NumberLiteral{}
+
+// ParseExpr implements parser.Parser.
+func (p lenientParser) ParseExpr(text string) (parser.Expr, error) {
+	if expr, err := p.Parser.ParseExpr(text); err == nil {
+		return expr, nil
+	}
+	return rejectedExpr, nil
+}

@@ -380,6 +380,9 @@ func (g *Group) parseRule(node *yaml.Node, p parser.Parser) (d ruleDefinition, e
 		return d, errs
 	}
 	d.expression = summarize(parsed.expr)
+	if parsed.expr == rejectedExpr {
+		d.expression = expression{text: d.Expr, usesTime: true}
+	}
 	d.readsMore = d.readsMore || d.Alert != "" && strings.Contains(d.labels.String()+d.annotations.String(), "query")
 	if t := parsed.expr.Type(); t != parser.ValueTypeVector && t != parser.ValueTypeScalar {
 		errs = append(errs, fmt.Errorf("the expression returns a %s, but must return an instant vector or a scalar", parser.DocumentedType(t)))

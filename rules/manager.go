@@ -289,7 +289,7 @@ func (m *Manager) parseRow(row catalog.RuleGroup) *Group {
 	if g, found := m.parsed.Load(row); found {
 		return g.(*Group)
 	}
-	g, err := parseGroup([]byte(row.Definition), row.Tenant, row.Namespace, storedParser)
+	g, err := parseGroup([]byte(row.Definition), row.Tenant, row.Namespace, lenientParser{storedParser})
 	if err != nil {
 		m.opts.Logger.Error("ignoring a stored rule group that this version cannot parse", "tenant", row.Tenant, "file", row.Namespace, "group", row.Name, "err", err)
 	}

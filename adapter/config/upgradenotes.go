@@ -1,6 +1,10 @@
 package config
 
-import "herringbone/storage/bucket/objectstore"
+import (
+	"slices"
+
+	"herringbone/storage/bucket/objectstore"
+)
 
 // This file tells check-config which settings mean something else than in the previous release. Its notes are not logged at
 // startup, because a configuration that gets them can be right. Replace them in each release.
@@ -16,6 +20,9 @@ func (c Config) UpgradeNotes() (notes []string) {
 	note("bucket.path_style", c.Bucket)
 	if c.Backup.Bucket != nil {
 		note("backup.bucket.path_style", c.BackupBucket())
+	}
+	if slices.Contains(c.Query.Features, "type-and-unit-labels") {
+		notes = append(notes, "since 0.12.0, alerts and recorded series have no __type__ and __unit__ labels, unless a recording rule sets them in its metadata block")
 	}
 	return notes
 }

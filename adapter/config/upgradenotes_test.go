@@ -10,6 +10,7 @@ func TestUpgradeNotes(t *testing.T) {
 	const minio = "endpoint: 'https://minio.example:9000'"
 	for text, want := range map[string][]string{
 		"": nil,
+		"query: {features: [type-and-unit-labels]}":                                       {"__type__"},
 		"bucket: {url: 's3://metrics', " + minio + "}":                                    nil,
 		"bucket: {url: 's3://metrics', path_style: true, " + minio + "}":                  nil,
 		"bucket: {url: 's3://metrics', path_style: false, " + minio + "}":                 {" bucket.path_style"},
