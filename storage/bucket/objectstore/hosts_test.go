@@ -1,6 +1,14 @@
 package objectstore
 
 import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 )
@@ -54,6 +62,57 @@ func TestAddressing(t *testing.T) {
 		u, err := c.core.PresignedGetObject(t.Context(), "metrics", "x", time.Minute, nil) // It sends nothing.
 		if err != nil || u.Host+u.Path != tt.want {
 			t.Errorf("%+v: got %v, %v", tt, u, err)
+		}
+	}
+}
+
+// cannedTransport responds without a connection.
+type cannedTransport func(*http.Request) (*http.Response, error)
+
+func (f cannedTransport) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+func TestErrorsNamePathStyle(t *testing.T) {
+	fails := func(err error) cannedTransport {
+		return func(*http.Request) (*http.Response, error) { return nil, err }
+	}
+	responds := func(status int, code string) cannedTransport {
+		return func(*http.Request) (*http.Response, error) {
+			w := httptest.NewRecorder()
+			w.WriteHeader(status)
+			fmt.Fprintf(w, "<Error><Code>%s</Code></Error>", code)
+			return w.Result(), nil
+		}
+	}
+	const host = "metrics.storage.example"
+	wrongCertificate := &tls.CertificateVerificationError{Err: x509.HostnameError{Certificate: &x509.Certificate{}, Host: host}}
+	for name, tt := range map[string]struct {
+		store         cannedTransport
+		named, denied bool
+	}{
+		"prefix taken for the bucket": {store: responds(http.StatusNotFound, "NoSuchBucket"), named: true, denied: true},
+		"prefix is no bucket name":    {store: responds(http.StatusBadRequest, "InvalidBucketName"), named: true},
+		"host does not resolve":       {store: fails(&net.OpError{Op: "dial", Err: &net.DNSError{Name: host, IsNotFound: true}}), named: true},
+		"certificate lacks the host":  {store: fails(wrongCertificate), named: true},
+		"proxy does not resolve":      {store: fails(&net.DNSError{Name: "proxy.example", IsNotFound: true})},
+		"wrong credentials":           {store: responds(http.StatusForbidden, "AccessDenied"), denied: true},
+	} {
+		for _, addressing := range []Addressing{VirtualHosted, AutoAddressing} {
+			c, err := newS3(S3Options{Bucket: "metrics", Endpoint: "https://storage.example", Addressing: addressing, Region: "eu-west-1", AccessKey: "a", SecretKey: "b"}, tt.store)
+			if err != nil {
+				t.Fatal(err)
+			}
+			content, err := body(strings.NewReader("x"), 0, 1, "writer")
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, _, listErr := c.List(t.Context(), "", "")
+			_, getErr := c.Get(t.Context(), "x", make([]byte, 1), 0)
+			named := tt.named && addressing == VirtualHosted
+			for _, err := range []error{listErr, getErr, c.Put(t.Context(), "x", content)} {
+				if err == nil || strings.Contains(err.Error(), "path_style") != named || errors.Is(err, ErrDenied) != tt.denied {
+					t.Errorf("%s, addressing %d: %v", name, addressing, err)
+				}
+			}
 		}
 	}
 }

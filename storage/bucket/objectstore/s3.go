@@ -3,11 +3,13 @@ package objectstore
 import (
 	"context"
 	"crypto/md5"
+	"crypto/x509"
 	"encoding/base64"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -31,6 +33,8 @@ type S3 struct {
 	core   *minio.Core
 	bucket string
 	prefix string // Of keys: empty, or it ends with a slash.
+	// forcesVirtualHost is S3Options.ForcesVirtualHost.
+	forcesVirtualHost bool
 	// looks is set when the server was found not to know If-None-Match.
 	looks atomic.Bool
 	// unsure is set when the server was found to make copies without telling their checksums.
@@ -51,6 +55,10 @@ func NewS3(o S3Options, requests int) (*S3, error) {
 	if err != nil {
 		return nil, fmt.Errorf("S3: %w", err)
 	}
+	return newS3(o, t)
+}
+
+func newS3(o S3Options, t http.RoundTripper) (*S3, error) {
 	host, secure, err := o.server()
 	if err != nil {
 		return nil, fmt.Errorf("S3: %w", err)
@@ -64,7 +72,7 @@ func NewS3(o S3Options, requests int) (*S3, error) {
 		return nil, fmt.Errorf("S3: %w", err)
 	}
 	o.aim(core.Client, host)
-	c := &S3{core: core, bucket: o.Bucket}
+	c := &S3{core: core, bucket: o.Bucket, forcesVirtualHost: o.ForcesVirtualHost()}
 	if p := strings.Trim(o.Prefix, "/"); p != "" {
 		c.prefix = p + "/"
 	}
@@ -115,7 +123,7 @@ func (c *S3) ifNew(ctx context.Context, name string, o minio.PutObjectOptions, m
 		conditional := o
 		conditional.SetMatchETagExcept("*")
 		if err := make(conditional); !notImplemented(err) {
-			return classifyS3(err)
+			return c.classify(err)
 		}
 	}
 	switch _, _, err := c.Stat(ctx, name); {
@@ -128,7 +136,7 @@ func (c *S3) ifNew(ctx context.Context, name string, o minio.PutObjectOptions, m
 	if err == nil {
 		c.looks.Store(true)
 	}
-	return classifyS3(err)
+	return c.classify(err)
 }
 
 // notImplemented reports whether a server lacks a feature. Some send the code with another status than 501, and some send no code.
@@ -149,11 +157,11 @@ func (c *S3) Copy(ctx context.Context, from Client, name string, sha256 [32]byte
 		return fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
 	}
 	if err != nil {
-		return classifyS3(err)
+		return c.classify(err)
 	}
 	i, err := c.core.StatObject(ctx, c.bucket, c.key(name), minio.StatObjectOptions{Checksum: true})
 	if err != nil {
-		return classifyS3(err)
+		return c.classify(err)
 	}
 	if i.ChecksumSHA256 == "" {
 		c.unsure.Store(true)
@@ -172,7 +180,7 @@ func (c *S3) Get(ctx context.Context, name string, p []byte, off int64) (size in
 	}
 	body, info, header, err := c.core.GetObject(ctx, c.bucket, c.key(name), o)
 	if err != nil {
-		return 0, classifyS3(err)
+		return 0, c.classify(err)
 	}
 	defer body.Close() // Only read.
 	if header.Get("Content-Range") == "" {
@@ -185,14 +193,14 @@ func (c *S3) Get(ctx context.Context, name string, p []byte, off int64) (size in
 func (c *S3) Stat(ctx context.Context, name string) (bucket.Info, string, error) {
 	i, err := c.core.StatObject(ctx, c.bucket, c.key(name), minio.StatObjectOptions{})
 	if err != nil {
-		return bucket.Info{}, "", classifyS3(err)
+		return bucket.Info{}, "", c.classify(err)
 	}
 	return bucket.Info{Name: name, Size: i.Size, Modified: i.LastModified}, i.Metadata.Get("X-Amz-Meta-" + s3WriterKey), nil
 }
 
 // Delete implements Client.
 func (c *S3) Delete(ctx context.Context, name string) error {
-	err := classifyS3(c.core.RemoveObject(ctx, c.bucket, c.key(name), minio.RemoveObjectOptions{}))
+	err := c.classify(c.core.RemoveObject(ctx, c.bucket, c.key(name), minio.RemoveObjectOptions{}))
 	if errors.Is(err, bucket.ErrNotFound) {
 		return nil
 	}
@@ -210,7 +218,7 @@ func (c *S3) List(ctx context.Context, prefix, after string) (objects []bucket.I
 	objects = make([]bucket.Info, 0, pageSize)
 	for i := range c.core.Client.ListObjectsIter(ctx, c.bucket, o) {
 		if i.Err != nil {
-			return nil, "", classifyS3(i.Err)
+			return nil, "", c.classify(i.Err)
 		}
 		name := strings.TrimPrefix(i.Key, c.prefix)
 		objects = append(objects, bucket.Info{Name: name, Size: i.Size, Modified: i.LastModified})
@@ -225,7 +233,7 @@ func (c *S3) List(ctx context.Context, prefix, after string) (objects []bucket.I
 // Begin implements multipart.
 func (c *S3) Begin(ctx context.Context, name, writer string) (string, error) {
 	upload, err := c.core.NewMultipartUpload(ctx, c.bucket, c.key(name), putOptions(writer))
-	return upload, classifyS3(err)
+	return upload, c.classify(err)
 }
 
 // PutPart implements multipart.
@@ -236,7 +244,7 @@ func (c *S3) PutPart(ctx context.Context, name, upload string, n int, b Body) (s
 	}
 	p, err := c.core.PutObjectPart(ctx, c.bucket, c.key(name), upload, n, b.Reader(), b.Size,
 		minio.PutObjectPartOptions{Md5Base64: digest, Sha256Hex: hex.EncodeToString(b.SHA256[:]), DisableContentSha256: true})
-	return p.ETag, classifyS3(err)
+	return p.ETag, c.classify(err)
 }
 
 // Complete implements multipart.
@@ -259,7 +267,28 @@ func (c *S3) Complete(ctx context.Context, name, upload string, tags []string, _
 
 // Cancel implements multipart.
 func (c *S3) Cancel(ctx context.Context, name, upload string) error {
-	return classifyS3(c.core.AbortMultipartUpload(ctx, c.bucket, c.key(name), upload))
+	return c.classify(c.core.AbortMultipartUpload(ctx, c.bucket, c.key(name), upload))
+}
+
+// classify is classifyS3, and also names path_style if that setting may be the cause.
+func (c *S3) classify(err error) error {
+	if c.forcesVirtualHost && c.suggestsPathStyle(err) {
+		return fmt.Errorf("%w (path_style is false, so the bucket is in the host name: if the store needs it in the path, remove path_style)", classifyS3(err))
+	}
+	return classifyS3(err)
+}
+
+// suggestsPathStyle reports whether err is how a virtual-hosted request fails if the store supports only path style. Such a
+// store has no DNS record or certificate for the bucket's host name, or takes the start of the key for the bucket.
+func (c *S3) suggestsPathStyle(err error) bool {
+	if lookup, ok := errors.AsType[*net.DNSError](err); ok {
+		return strings.HasPrefix(lookup.Name, c.bucket+".") // Not a proxy or a credential provider.
+	}
+	if mismatch, ok := errors.AsType[x509.HostnameError](err); ok {
+		return strings.HasPrefix(mismatch.Host, c.bucket+".")
+	}
+	code := minio.ToErrorResponse(err).Code
+	return code == "NoSuchBucket" || code == "InvalidBucketName"
 }
 
 // classifyS3 turns the answers of a server into the errors of objectstore. The status is 200 if the server fails after it has
