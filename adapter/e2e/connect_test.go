@@ -33,7 +33,7 @@ func TestCheckConfigConnects(t *testing.T) {
 		t.Errorf("the check has left %q in the bucket", left)
 	}
 	readOnly := storagetest.StartFakeS3(t)
-	readOnly.Add("connect/_catalog/owner.json", time.Now())
+	readOnly.Add("connect/_catalog/other", time.Now())
 	readOnly.Denies = func(r *http.Request) bool { return r.Method != http.MethodGet && r.Method != http.MethodHead }
 	if out, err := check(onPostgres(database, "a") + overS3(readOnly.URL, "connect") + "roles: [query]\n"); err != nil || !strings.Contains(out, "(not empty)") {
 		t.Errorf("a query node with read-only credentials: %v\n%s", err, out)

@@ -35,13 +35,15 @@ func CheckEmptyPostgres(ctx context.Context, url string) (err error) {
 
 // checkWritable returns an error unless the user can create or fill the tables in PostgreSQL.
 func checkWritable(ctx context.Context, d *db.DB) error {
-	allowed, err := d.MayCreate(ctx)
-	if err != nil {
+	switch access, err := d.WriteAccess(ctx); {
+	case err != nil:
 		return fmt.Errorf("check the database %s: %w", d.Place, err)
-	}
-	if !allowed {
-		return series.Errorf(series.ErrInvalid, "cannot create the catalog in the database %s: it must be a primary, and the user needs the CREATE privilege "+
-			"on the schema and must own any existing catalog tables", d.Place)
+	case access.Standby:
+		return series.Errorf(series.ErrInvalid, "cannot write to the database %s: it is a standby, not a primary", d.Place)
+	case access.HasTables && !access.MayChange:
+		return series.Errorf(series.ErrInvalid, "cannot write to the catalog in the database %s: the user needs the SELECT, INSERT, UPDATE and DELETE privileges on all its tables", d.Place)
+	case !access.HasTables && !access.MayCreate:
+		return series.Errorf(series.ErrInvalid, "cannot create the catalog in the database %s: the user needs the CREATE privilege on the schema", d.Place)
 	}
 	return nil
 }

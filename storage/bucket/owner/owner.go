@@ -110,6 +110,22 @@ func (o *Owner) Check(ctx context.Context) error {
 	return o.check(ctx)
 }
 
+// Peek is the part of Check that changes nothing and needs no open catalog. It describes who claimed the bucket, or returns ""
+// if nobody has. The error wraps ErrForeign if that was not the catalog with the given identity, unless identity is "".
+func Peek(ctx context.Context, b bucket.Bucket, place, identity string) (claim string, err error) {
+	o := New(Options{Bucket: b, Place: place})
+	m, err := o.readMark(ctx)
+	switch {
+	case errors.Is(err, bucket.ErrNotFound):
+		return "", nil
+	case err != nil:
+		return "", err
+	case identity != "" && identity != m.Catalog:
+		return "", o.foreign(ctx, m)
+	}
+	return fmt.Sprintf("claimed by %s at %s", m.Node, m.Since.UTC().Format(time.RFC3339)), nil
+}
+
 // AwaitCheck repeats Check until ownership is known or ctx ends. It returns an error only if the bucket is not the catalog's.
 func (o *Owner) AwaitCheck(ctx context.Context) error {
 	tries := work.Retry{What: "checking the owner of the bucket", First: time.Second, Most: time.Minute, Log: o.Log}

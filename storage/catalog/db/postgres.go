@@ -269,9 +269,19 @@ func (d *DB) HasRows(ctx context.Context, table, condition string) (found bool, 
 	return found, err
 }
 
-// MayCreate reports whether the user can create or fill the tables in PostgreSQL. It needs no migration.
-func (d *DB) MayCreate(ctx context.Context) (allowed bool, err error) {
-	err = d.read.QueryRowContext(ctx, `SELECT NOT pg_is_in_recovery() AND
-		coalesce(has_table_privilege(to_regclass('files'), 'INSERT'), has_schema_privilege(current_schema(), 'CREATE'), false)`).Scan(&allowed)
-	return allowed, err
+// WriteAccess is what decides whether a user can write to a catalog in PostgreSQL.
+type WriteAccess struct {
+	Standby   bool
+	HasTables bool
+	MayCreate bool // Tables in the schema.
+	MayChange bool // The rows of the table files, which stands for all tables.
+}
+
+// WriteAccess needs no migration.
+func (d *DB) WriteAccess(ctx context.Context) (a WriteAccess, err error) {
+	// With a list of privileges, has_table_privilege would be satisfied by any one.
+	err = d.read.QueryRowContext(ctx, `SELECT pg_is_in_recovery(), files IS NOT NULL, coalesce(has_schema_privilege(current_schema(), 'CREATE'), false),
+		coalesce(has_table_privilege(files, 'INSERT') AND has_table_privilege(files, 'UPDATE') AND has_table_privilege(files, 'DELETE'), false)
+		FROM to_regclass('files') AS files`).Scan(&a.Standby, &a.HasTables, &a.MayCreate, &a.MayChange)
+	return a, err
 }
