@@ -110,8 +110,12 @@ func (e *Export) read(ctx context.Context, minT, maxT int64) (set storage.ChunkS
 		}
 		return errors.Join(errs...)
 	}
+	read := e.Node.Read
+	if len(e.Selectors) > 1 { // The merge leaves one response unread while it goes through the series of another.
+		read = e.Node.download
+	}
 	for _, matchers := range e.Selectors {
-		a, err := e.Node.Read(ctx, max(e.MinT, minT), min(e.MaxT, maxT), matchers)
+		a, err := read(ctx, max(e.MinT, minT), min(e.MaxT, maxT), matchers)
 		if err != nil {
 			return nil, nil, errors.Join(err, closed())
 		}

@@ -368,3 +368,45 @@ func TestBlocksSkipGaps(t *testing.T) {
 		t.Errorf("%d blocks: %v", blocks, err)
 	}
 }
+
+// oneAtATime fails a request while the response to another is open.
+type oneAtATime struct {
+	http.RoundTripper
+	open *atomic.Bool
+}
+
+type openBody struct {
+	io.ReadCloser
+	open *atomic.Bool
+}
+
+func (o oneAtATime) RoundTrip(r *http.Request) (*http.Response, error) {
+	if o.open.Swap(true) {
+		return &http.Response{StatusCode: http.StatusConflict, Body: http.NoBody}, nil
+	}
+	response, err := o.RoundTripper.RoundTrip(r)
+	if err == nil {
+		response.Body = openBody{response.Body, o.open}
+	}
+	return response, err
+}
+
+func (b openBody) Close() error {
+	b.open.Store(false)
+	return b.ReadCloser.Close()
+}
+
+// The node ends a response that is not read for a while.
+func TestExportLeavesNoResponseWaiting(t *testing.T) {
+	m := &seriestest.Memory{}
+	e := exportAll(newTestNode(t, m, nil))
+	e.Node.client.Transport = oneAtATime{e.Node.client.Transport, new(atomic.Bool)}
+	e.Selectors = nil
+	for _, name := range []string{"b", "a", "b"} {
+		store(t, m, labels.FromStrings("__name__", name), series.Sample{T: from, V: 1})
+		e.Selectors = append(e.Selectors, []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "__name__", name)})
+	}
+	if count, err := e.OpenMetrics(t.Context(), io.Discard); err != nil || count.Series != 2 || count.Samples != 2 {
+		t.Errorf("got %+v, %v", count, err)
+	}
+}

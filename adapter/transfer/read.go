@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -41,6 +42,38 @@ type readResponse struct {
 // Read asks for the samples in minT … maxT, in milliseconds, as chunks: floats, histograms and start times
 // come as they are stored. The set must be closed.
 func (n *Node) Read(ctx context.Context, minT, maxT int64, matchers []*labels.Matcher) (*readResponse, error) {
+	body, err := n.requestChunks(ctx, minT, maxT, matchers)
+	if err != nil {
+		return nil, err
+	}
+	return newReadResponse(body), nil
+}
+
+// download is Read for a caller that will pause. The node would not wait for it, so the response is first saved to a temporary file.
+func (n *Node) download(ctx context.Context, minT, maxT int64, matchers []*labels.Matcher) (*readResponse, error) {
+	body, err := n.requestChunks(ctx, minT, maxT, matchers)
+	if err != nil {
+		return nil, err
+	}
+	defer body.Close()
+	f, err := os.CreateTemp("", "herringbone-export")
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Remove(f.Name()); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	size, err := io.Copy(f, body)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("download the series of one selector: %w", err), f.Close())
+	}
+	return newReadResponse(struct {
+		io.Reader
+		io.Closer
+	}{io.NewSectionReader(f, 0, size), f}), nil
+}
+
+func (n *Node) requestChunks(ctx context.Context, minT, maxT int64, matchers []*labels.Matcher) (io.ReadCloser, error) {
 	query, err := remote.ToQuery(minT, maxT, matchers, &storage.SelectHints{Start: minT, End: maxT, Func: queryable.StartTimes})
 	if err != nil {
 		return nil, err
@@ -58,9 +91,13 @@ func (n *Node) Read(ctx context.Context, minT, maxT int64, matchers []*labels.Ma
 	if kind := got.Header.Get("Content-Type"); !strings.HasPrefix(kind, "application/x-streamed-protobuf") {
 		return nil, errors.Join(fmt.Errorf("%v returned content type %.100q for a remote-read request, expected streamed chunks", n, kind), got.Body.Close())
 	}
-	a := &readResponse{body: got.Body, frames: remote.NewChunkedReader(got.Body, maxFrame, nil)}
+	return got.Body, nil
+}
+
+func newReadResponse(body io.ReadCloser) *readResponse {
+	a := &readResponse{body: body, frames: remote.NewChunkedReader(body, maxFrame, nil)}
 	a.readFrame()
-	return a, nil
+	return a
 }
 
 // readFrame reads the next frame of the response.
