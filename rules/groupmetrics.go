@@ -20,7 +20,7 @@ func newGroupMetrics(f instrument.Factory) *groupMetrics {
 	return &groupMetrics{
 		groupEvaluations: f.CounterVec("group_rule_evaluations_total", "Total number of rule evaluations, by group.", "tenant", "file", "group"),
 		groupFailures:    f.CounterVec("group_rule_failures_total", "Total number of rule evaluations that failed, by group.", "tenant", "file", "group"),
-		groupMissed:      f.CounterVec("group_iterations_missed_total", "Total number of evaluations of a group that were skipped and will not run later.", "tenant", "file", "group"),
+		groupMissed:      f.CounterVec("group_iterations_missed_total", "Total number of evaluations of a group that were skipped and will not run later, or that a stuck rule has missed.", "tenant", "file", "group"),
 		failing:          f.GaugeVec("group_failing_rules", "Number of rules in a group whose latest evaluation failed.", "tenant", "file", "group"),
 		lastDuration:     f.GaugeVec("group_last_duration_seconds", "Total duration of the latest evaluations of a group's rules.", "tenant", "file", "group"),
 		late:             f.GaugeVec("group_overdue_seconds", "How long the next evaluation of a group's most delayed rule is overdue.", "tenant", "file", "group"),

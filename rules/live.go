@@ -129,6 +129,7 @@ func (h horizon) silent(st *ruleState, slot time.Time) bool {
 
 func (r *runner) evalLive(ctx context.Context, t *task, e *evaluation) (promql.Vector, error) {
 	ctx = limits.WithLiveRule(ctx) // The task's turn bounds its queries.
+	e.query = r.watchedQuery(t, e.query, e.QueryTimeout)
 	r.endOrphans(ctx, t.slot)
 	if t.inputErr != nil {
 		return nil, t.inputErr
@@ -243,6 +244,7 @@ func (r *runner) settleLive(t *task) {
 		saved.StalledAt = cmp.Or(st.saved.StalledAt, t.slot)
 	}
 	copyNotices(saved.Alerts, st.saved.Alerts)
+	st.stuckAt = time.Time{}
 	if st.saved, st.Failing = saved, failed; t.slot.After(st.attempted) {
 		st.attempted = t.slot
 	}

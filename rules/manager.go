@@ -92,6 +92,7 @@ type Settings struct {
 	Interval       time.Duration // For groups that have none.
 	QueryOffset    time.Duration // For groups that have none.
 	LookbackDelta  time.Duration
+	QueryTimeout   time.Duration // Of Options.Engine. With 0, no evaluation counts as stuck.
 	MaxCatchUp     time.Duration
 	NoRepairs      bool          // Recording rules are not evaluated again after late samples.
 	MaxWait        time.Duration // For senders, and for the rules that a rule reads.

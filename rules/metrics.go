@@ -38,7 +38,7 @@ func newMetrics(m *Manager) *metrics {
 		groupMetrics: newGroupMetrics(f),
 		evaluations:  f.Counter("evaluations_total", "Total number of rule evaluations."),
 		failures:     f.Counter("evaluation_failures_total", "Total number of rule evaluations that failed, or whose samples were not all stored."),
-		missed:       f.Counter("group_evaluations_missed_total", "Total number of rule group evaluations that were skipped and will not run later."),
+		missed:       f.Counter("group_evaluations_missed_total", "Total number of rule group evaluations that were skipped and will not run later, or that a stuck rule has missed."),
 		duration:     f.Histogram("group_duration_seconds", "Duration of rule group evaluations.", []float64{.01, .1, 1, 10, 60}),
 	}
 }

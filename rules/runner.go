@@ -45,6 +45,7 @@ type ruleState struct {
 	withheld    bool      // Its latest evaluation was silent, and its alerts have not been sent since.
 	blocked     time.Time // Since when its inputs have been missing.
 	interrupted bool      // It has had to wait since Last, as opposed to being slow.
+	stuckAt     time.Time // The slot of a live evaluation that has outlived its timeout, or zero.
 	renewAt     time.Time // When its firing alerts are sent again, unless it is evaluated first.
 
 	ended []*promrules.Alert // Resolutions that have not been sent yet. See sendEnded.

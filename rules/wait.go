@@ -104,6 +104,7 @@ func (r *runner) horizon() horizon {
 // watchSlots sees every slot on time, even if all lanes are busy, and saves the fact that it is held.
 func (r *runner) watchSlots(ctx context.Context) {
 	for ctx.Err() == nil {
+		r.countStuckSlots()
 		h := r.horizon()
 		if slot := r.schedule.atOrBefore(h.now); slot.After(h.present) && slot.After(r.created) {
 			r.publish(ctx)

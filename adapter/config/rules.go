@@ -168,7 +168,7 @@ func (c Config) RuleSettings() rules.Settings {
 		Parser: c.Query.Options().Parser(), Interval: time.Duration(c.Global.EvaluationInterval), QueryOffset: time.Duration(c.Global.RuleQueryOffset),
 		MaxCatchUp: time.Duration(c.Rules.MaxCatchUp), ResendDelay: time.Duration(c.Rules.ResendDelay),
 		ExternalLabels: labels.FromMap(c.Global.ExternalLabels), TenantLabel: c.Rules.TenantLabel, Alerting: *c.Alerting.prometheus(c.Alerting.Alertmanagers),
-		LookbackDelta: time.Duration(c.Query.LookbackDelta), NoRepairs: !c.Rules.Repair,
+		LookbackDelta: time.Duration(c.Query.LookbackDelta), QueryTimeout: time.Duration(c.Query.Timeout), NoRepairs: !c.Rules.Repair,
 		MaxWait: time.Duration(c.Rules.MaxWait), SenderLabels: c.Rules.SenderLabels, NamedAlerting: map[string]promconfig.AlertingConfig{},
 		TypeAndUnitLabels: slices.Contains(c.Query.Features, "type-and-unit-labels"),
 	}
