@@ -2,6 +2,8 @@ package promql
 
 import (
 	"context"
+	"fmt"
+	"maps"
 	"math"
 	"net/http"
 	"slices"
@@ -12,7 +14,6 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/internal/stall"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/budget"
 	"herringbone/storage/limits"
@@ -22,7 +23,7 @@ import (
 )
 
 // withAdmission passes each read through admission control, and holds its slots and memory until the response has been
-// sent. Other requests only get a memory reservation: admittedSource does not let them read.
+// sent. Other requests only have the memory reservation of boundBody: admittedSource does not let them read.
 func (a *API) withAdmission(next http.Handler) http.Handler {
 	admitter := limits.Admitter{Limits: a.opts.Limits, Memory: a.opts.Memory, Tracker: a.opts.Tracker}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -30,9 +31,12 @@ func (a *API) withAdmission(next http.Handler) http.Handler {
 		w = response
 		kind, isRead := readKind(r.URL.Path)
 		if !isRead || r.Method == http.MethodOptions { // A CORS preflight has no tenant.
-			memory := a.opts.Memory.Open()
-			defer memory.Close()
-			next.ServeHTTP(w, r.WithContext(budget.WithReservation(r.Context(), memory)))
+			next.ServeHTTP(w, r)
+			return
+		}
+		memory := budget.ReservationOf(r.Context())
+		if err := memory.HoldRequest(filterBytes(r.Form)); err != nil {
+			a.respondLimit(w, r, err)
 			return
 		}
 		tenants, filter, err := a.scopeOf(r)
@@ -42,23 +46,68 @@ func (a *API) withAdmission(next http.Handler) http.Handler {
 		}
 		timeout, valid := a.timeoutOf(r, kind)
 		queued := time.Now()
-		ctx, admitted, err := admitter.Admit(r.Context(), limits.Request{Tenants: tenants, Filter: filter, Kind: kind, Text: readText(r, kind), MaxWait: timeout})
+		request := limits.Request{Tenants: tenants, Filter: filter, Kind: kind, Text: readText(r, kind), MaxWait: timeout, Memory: memory}
+		if kind != queries.PromQL { // Its text is a copy of the parameters.
+			request.Bytes = int64(len(request.Text))
+		}
+		ctx, admitted, err := admitter.Admit(r.Context(), request)
 		if err != nil {
 			a.respondLimit(w, r, err)
 			return
 		}
 		defer func() { admitted.End(readFailure(admitted, response.status)) }()
-		if kind == queries.RemoteRead {
-			a.remoteReads.Add(1)
-			defer a.remoteReads.Add(-1)
+		if kind == queries.RemoteRead { // Prometheus' own queue comes after the first reservation, where it could deadlock.
+			if err := a.remoteReads.Acquire(ctx, tenants[0], 1); err != nil {
+				a.respondUnserved(w, r, limits.WrapTimeout(ctx, err))
+				return
+			}
+			defer a.remoteReads.Release(tenants[0], 1)
 		}
-		if waited := time.Since(queued); kind == queries.PromQL && valid && waited >= time.Millisecond {
-			// The evaluation gets the rest of the timeout. A deadline on ctx would also cut off the response.
-			r.Form.Set("timeout", strconv.FormatFloat(max(timeout-waited, 0).Seconds(), 'f', -1, 64))
+		parsed, header := a.parsedBytes(r, kind), maps.Clone(w.Header())
+		err = admitted.Run(ctx, func(ctx context.Context) error {
+			if err := reserveParsed(ctx, parsed); err != nil {
+				return limits.WrapTimeout(ctx, err)
+			}
+			if waited := time.Since(queued); kind == queries.PromQL && valid && waited >= time.Millisecond {
+				// The evaluation gets the rest of the timeout. A deadline on ctx would also cut off the response.
+				r.Form.Set("timeout", strconv.FormatFloat(max(timeout-waited, 0).Seconds(), 'f', -1, 64))
+			}
+			admitted.Work(func() { serveAttempt(next, w, r.WithContext(ctx), header) })
+			return nil
+		})
+		if err != nil {
+			a.respondUnserved(w, r, err)
 		}
-		defer stall.AbortWrites(ctx, w)()
-		admitted.Work(func() { next.ServeHTTP(w, r.WithContext(ctx)) })
 	})
+}
+
+// reserveParsed reserves the memory of a parsed query. If that alone is too much, the usual advice would not help.
+func reserveParsed(ctx context.Context, bytes int64) error {
+	err := budget.Reserve(ctx, bytes)
+	if tooLarge(err) {
+		return fmt.Errorf("the expression is too large to parse, so use fewer or shorter regular expressions: %w", err)
+	}
+	return err
+}
+
+// rangeParses is how many syntax trees the engine keeps for a range query.
+const rangeParses = 2
+
+// parsedBytes returns the memory that the handler of a read needs for its parsed parameters.
+func (a *API) parsedBytes(r *http.Request, kind queries.Kind) int64 {
+	switch body, isRemoteRead := r.Body.(*remoteReadBody); {
+	case isRemoteRead:
+		return body.parsedBytes
+	case kind != queries.PromQL:
+		return a.parser.parsedBytes(selectorsOf(r)...)
+	case strings.HasSuffix(r.URL.Path, "/query"):
+		return a.parser.parsedBytes(r.Form.Get("query"))
+	}
+	return rangeParses * a.parser.parsedBytes(r.Form.Get("query"))
+}
+
+func selectorsOf(r *http.Request) []string {
+	return slices.Concat(r.Form["match[]"], r.Form["selector"], r.Form["query"])
 }
 
 // readText returns the expression of a PromQL query, or the path and the selectors of another read.
@@ -66,7 +115,7 @@ func readText(r *http.Request, kind queries.Kind) string {
 	if kind == queries.PromQL {
 		return r.Form.Get("query")
 	}
-	return strings.Join(slices.Concat([]string{r.URL.Path}, r.Form["match[]"], r.Form["selector"], r.Form["query"]), " ")
+	return strings.Join(append([]string{r.URL.Path}, selectorsOf(r)...), " ")
 }
 
 var errUnprocessable = series.Errorf(series.ErrLimit, "the request failed with HTTP 422")
@@ -91,7 +140,7 @@ func (a *API) scopeOf(r *http.Request) (series.TenantSet, restrict.Filter, error
 	return tenants, filter, err
 }
 
-// timeoutOf returns how long a read may wait for a query slot, or 0 for no limit. valid is false if the handler will reject
+// timeoutOf returns how long a read may wait for a query slot or for memory, or 0 for no limit. valid is false if the handler will reject
 // the timeout parameter.
 func (a *API) timeoutOf(r *http.Request, kind queries.Kind) (timeout time.Duration, valid bool) {
 	if kind == queries.Export { // Node-wide query defaults do not apply.

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"sync/atomic"
 	"time"
 
 	"github.com/grafana/regexp"
@@ -12,6 +11,7 @@ import (
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"herringbone/internal/instrument"
+	"herringbone/internal/work"
 	"herringbone/promql/engine"
 	"herringbone/promql/queryable"
 	"herringbone/storage/restrict"
@@ -34,7 +34,7 @@ type API struct {
 	streams   *streams
 	handler   http.Handler
 
-	remoteReads atomic.Int64 // Running, or waiting in the queue of web/api/v1.
+	remoteReads *work.FairSemaphore[series.Tenant]
 }
 
 // New makes an API; it does no I/O and starts nothing. Errors wrap
@@ -73,11 +73,13 @@ func New(opts Options) (*API, error) {
 		log:       opts.Logger,
 		created:   time.Now(),
 		streams:   &streams{},
+
+		remoteReads: work.NewFairSemaphore[series.Tenant](int64(opts.ReadConcurrency), nil),
 	}
 	a.parser = &boundedParser{Parser: opts.parser(), length: opts.MaxLength, nodes: opts.MaxNodes, refused: a.metrics.refused}
 	registry := apiFeatures(opts)
 	a.engine = engine.New(engineOptions(opts, a.parser, a.log, opts.Registerer, registry), opts.MaxConcurrency, engine.NewMetrics(opts.Registerer))
-	a.engine.Columnar = opts.Columnar
+	a.engine.Columnar, a.engine.ParsedBytes = opts.Columnar, a.parser.parsedBytes
 	if opts.Changes != nil && opts.ResultsBytes > 0 {
 		a.engine.Results = engine.NewResults(opts.Changes, opts.ResultsBytes, opts.Registerer)
 	}

@@ -17,6 +17,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -28,6 +29,7 @@ import (
 	"herringbone/internal/tier"
 	"herringbone/promql/querytest"
 	"herringbone/storage/budget"
+	"herringbone/storage/budget/budgettest"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
@@ -709,13 +711,13 @@ func TestRefusals(t *testing.T) {
 		check(get(h, target), http.StatusUnprocessableEntity, "per-query limit of 12 MiB (query.memory is 16 MiB): narrow the time range")
 	}
 	check(get(h, `/api/v1/query?time=21600&query=count({__name__=~"metric_1"})`), http.StatusOK, `"30"`)
-	other := b.Open()
-	if err := other.Grow(t.Context(), b.Most()-1000); err != nil {
-		t.Fatal(err)
-	}
-	for _, target := range []string{rangeVector, stepRange, `/api/v1/series?match[]={__name__=~".%2B"}&start=0&end=21600`} {
-		check(get(h, target), http.StatusServiceUnavailable, "in use by other queries")
-	}
+	other := budgettest.FillLarge(t, b)
+	synctest.Test(t, func(t *testing.T) { // They wait until their timeout.
+		h := testAPI(t, source, func(o *Options) { o.Memory = b }).Handler()
+		for _, target := range []string{rangeVector, stepRange, `/api/v1/series?match[]={__name__=~".%2B"}&start=0&end=21600`} {
+			check(get(h, target), http.StatusServiceUnavailable, "in use by other queries")
+		}
+	})
 	check(get(h, `/api/v1/query?time=21600&query=count({__name__=~"metric_1"})`), http.StatusOK, `"30"`)
 	other.Close()
 	if b.Reserved() != 0 {
@@ -726,18 +728,14 @@ func TestRefusals(t *testing.T) {
 // TestReadRefusals is the same for remote-read.
 func TestReadRefusals(t *testing.T) {
 	b := newBudget(t, budget.MinMemory, 0)
-	server := httptest.NewServer(testAPI(t, wide(t, 1500), func(o *Options) { o.Memory = b }).Handler())
+	server := httptest.NewServer(testAPI(t, wide(t, 1500), func(o *Options) { o.Memory, o.Timeout = b, time.Millisecond }).Handler())
 	defer server.Close()
 	const sixHours = 21_600_000
 	_, err := readAll(t, server, sixHours, prompb.ReadRequest_SAMPLES)
 	if err == nil || !strings.Contains(err.Error(), "422") {
 		t.Errorf("too large: %v", err)
 	}
-	other := b.Open()
-	defer other.Close()
-	if err := other.Grow(t.Context(), b.Most()-1000); err != nil {
-		t.Fatal(err)
-	}
+	defer budgettest.FillLarge(t, b).Close()
 	for _, kind := range []prompb.ReadRequest_ResponseType{prompb.ReadRequest_SAMPLES, prompb.ReadRequest_STREAMED_XOR_CHUNKS} {
 		_, err = readAll(t, server, sixHours, kind)
 		if err == nil || !strings.Contains(err.Error(), "503") {

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"math"
 	"net/http"
-	"regexp"
-	"regexp/syntax"
 	"strconv"
 	"strings"
 	"time"
@@ -19,6 +17,7 @@ import (
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"herringbone/promql/engine"
+	"herringbone/storage/budget"
 	"herringbone/storage/series"
 )
 
@@ -73,80 +72,72 @@ func (p *boundedParser) checkSelectors(texts []string) error {
 // check measures the texts of one request. Errors begin with one of the two formats.
 func (p *boundedParser) check(nodesFormat, bytesFormat string, texts ...string) error {
 	tooLong := func(length, limit int, how string) error {
-		if p.length == 0 || length <= limit {
-			return nil
-		}
 		p.refused.WithLabelValues(limitLength).Inc()
 		return fmt.Errorf(bytesFormat+"%s, exceeding the limit of %d (query.max_length)", length, how, limit)
 	}
-	length := 0
-	for _, text := range texts {
-		length += len(text)
+	switch size := p.measure(texts); {
+	case exceeds(size.length, p.length):
+		return tooLong(size.length, p.length, "")
+	case exceeds(size.nodes, p.nodes):
+		p.refused.WithLabelValues(limitNodes).Inc()
+		return fmt.Errorf(nodesFormat+", exceeding the limit of %d (query.max_nodes)", size.nodes, p.nodes)
+	case exceeds(size.expanded, p.expandedLimit()):
+		return tooLong(size.expanded, p.expandedLimit(), " after expanding repetitions in regular expressions")
 	}
-	if err := tooLong(length, p.length, ""); err != nil {
-		return err
+	return nil
+}
+
+func exceeds(n, limit int) bool { return limit > 0 && n > limit }
+
+func (p *boundedParser) expandedLimit() int {
+	if p.length == 0 {
+		return 0
 	}
-	nodes, expandedLimit := 0, max(p.length, minExpandedLength)
+	return max(p.length, minExpandedLength)
+}
+
+// The memory of a syntax tree, for each node and for each byte of its text outside of regular expressions.
+const (
+	nodeBytes = 512
+	textBytes = 16
+)
+
+// textSize describes the texts of one request.
+type textSize struct {
+	length, nodes int
+	expanded      int   // The length once the repetitions in regular expressions are expanded.
+	parsed        int64 // The memory of the syntax trees, with their compiled patterns.
+}
+
+// measure stops early if the texts are too long.
+func (p *boundedParser) measure(texts []string) (size textSize) {
 	for _, text := range texts {
-		nodes += countNodes(text, func(pattern string) {
-			if p.length > 0 && length <= expandedLimit {
-				length += repeated(pattern)
+		size.length += len(text)
+	}
+	if exceeds(size.length, p.length) {
+		return size
+	}
+	size.expanded, size.parsed = size.length, textBytes*int64(size.length)
+	for _, text := range texts {
+		size.nodes += countNodes(text, func(pattern string) {
+			if !exceeds(size.expanded, p.expandedLimit()) {
+				bytes, growth := budget.MeasurePattern(pattern)
+				size.expanded += growth
+				size.parsed += bytes - textBytes*int64(len(pattern))
 			}
 		})
 	}
-	if p.nodes > 0 && nodes > p.nodes {
-		p.refused.WithLabelValues(limitNodes).Inc()
-		return fmt.Errorf(nodesFormat+", exceeding the limit of %d (query.max_nodes)", nodes, p.nodes)
-	}
-	return tooLong(length, expandedLimit, " after expanding repetitions in regular expressions")
+	size.parsed += nodeBytes * int64(size.nodes)
+	return size
 }
 
-// classRanges is about how many ranges of characters a class as \pL has. Each use has a copy.
-const classRanges = 700
-
-// foldCost is the length that a wide range of characters counts as if case is ignored. The parser visits each character.
-const foldCost = 4 << 10
-
-var (
-	ignoresCase = regexp.MustCompile(`\(\?[a-zA-Z]*i`)
-	class       = regexp.MustCompile(`(?s)\\.|\[\^?\]?(?:\\.|\[:\^?[a-z]+:\]|[^\]])*`) // Or an escape outside a class.
-	wideRange   = regexp.MustCompile(`-(?:\\x\{|[^\x00-\x{7ff}])`)
-)
-
-func folded(pattern string) (length int) {
-	if ignoresCase.MatchString(pattern) {
-		for _, c := range class.FindAllString(pattern, -1) {
-			length += foldCost * len(wideRange.FindAllStringIndex(c, -1))
-		}
+// parsedBytes returns the memory to reserve before texts are parsed. It is 0 if they will be rejected instead.
+func (p *boundedParser) parsedBytes(texts ...string) int64 {
+	size := p.measure(texts)
+	if exceeds(size.nodes, p.nodes) || exceeds(size.expanded, p.expandedLimit()) {
+		return 0
 	}
-	return length
-}
-
-// repeated returns how much longer a regular expression is than its text when repetitions
-// and large classes of characters are written out, as they are when it is compiled.
-func repeated(pattern string) int {
-	folding := folded(pattern)
-	length := folding + classRanges*(strings.Count(pattern, `\p`)+strings.Count(pattern, `\P`))
-	if length > 1<<20 || !strings.Contains(pattern, "{") {
-		return length
-	}
-	re, err := syntax.Parse(pattern, syntax.Perl|syntax.DotNL)
-	if err != nil {
-		return 0 // The parser says so.
-	}
-	return folding + max(writtenOut(re)-len(pattern), 0)
-}
-
-// writtenOut is about the number of instructions that re is compiled to.
-func writtenOut(re *syntax.Regexp) int {
-	n := 1 + len(re.Rune)
-	for _, sub := range re.Sub {
-		n += writtenOut(sub)
-	}
-	if re.Op == syntax.OpRepeat {
-		n *= max(re.Min, re.Max, 1)
-	}
-	return n
+	return size.parsed
 }
 
 // countNodes returns how many nodes the syntax tree of text will have: operators,

@@ -2,5 +2,6 @@ package promql
 
 // Busy reports whether a query is waiting for others to finish.
 func (a *API) Busy() bool {
-	return a.engine.Busy() || a.remoteReads.Load() > int64(a.opts.ReadConcurrency)
+	_, remoteReads := a.remoteReads.Waiting("")
+	return a.engine.Busy() || remoteReads > 0
 }

@@ -25,13 +25,30 @@ func (o Options) Parser() parser.Parser {
 // Evaluate runs a query without HTTP, under the same admission control and limits as a request. It is an instant query at
 // start if step is 0. The result is only valid until use returns. A result that may be incomplete is a series.ErrNotReady.
 func (a *API) Evaluate(ctx context.Context, t series.Tenant, expr string, start, end time.Time, step time.Duration, use func(parser.Value, annotations.Annotations) error) error {
-	ctx = series.WithLack(ctx)
 	admitter := limits.Admitter{Limits: a.opts.Limits, Memory: a.opts.Memory, Tracker: a.opts.Tracker}
 	ctx, admitted, err := admitter.Admit(ctx, limits.Request{Tenants: series.NewTenantSet(t), Kind: queries.PromQL, Text: expr, MaxWait: a.opts.Timeout})
 	if err != nil {
 		return err
 	}
 	defer admitted.End(nil)
+	ctx, cancel := context.WithTimeout(ctx, a.opts.Timeout) // For all attempts together.
+	defer cancel()
+	return admitted.Run(ctx, func(ctx context.Context) error {
+		return a.evaluateOnce(series.WithLack(ctx), expr, start, end, step, use)
+	})
+}
+
+// evaluateOnce is one attempt of Evaluate.
+func (a *API) evaluateOnce(ctx context.Context, expr string, start, end time.Time, step time.Duration, use func(parser.Value, annotations.Annotations) error) error {
+	admitted := limits.QueryOf(ctx)
+	parsed := a.parser.parsedBytes(expr)
+	if step > 0 {
+		parsed *= rangeParses
+	}
+	err := reserveParsed(ctx, parsed)
+	if err != nil {
+		return err
+	}
 	uncached := a.engine.With(engine.QueryOptions{NoCache: true})
 	var q prom.Query
 	if step == 0 {
@@ -45,7 +62,7 @@ func (a *API) Evaluate(ctx context.Context, t series.Tenant, expr string, start,
 	defer q.Close()
 	var res *prom.Result
 	admitted.Work(func() { res = q.Exec(ctx) })
-	if res.Err != nil {
+	if res.Err != nil || !admitted.Memory().Respond() {
 		return res.Err
 	}
 	if lack := series.PartialOf(ctx).Lack(); len(lack) > 0 {

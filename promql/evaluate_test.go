@@ -41,18 +41,15 @@ func (s stuckSource) Select(ctx context.Context, t series.Tenant, q series.Query
 	return s.Source.Select(ctx, t, q)
 }
 
-func TestLiveRulesNeedNoSlotOfTheNode(t *testing.T) {
-	for name, c := range map[string]struct {
-		tenant    limits.Limits
-		liveWaits bool
-	}{
+func TestLiveRulesNeedNoSlot(t *testing.T) {
+	for name, tenant := range map[string]limits.Limits{
 		"the node's slots are taken":   {},
-		"the tenant's slots are taken": {limits.Limits{ConcurrentQueries: 1}, true},
+		"the tenant's slots are taken": {ConcurrentQueries: 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			a := testAPI(t, filled(t), func(o *Options) {
 				o.Source, o.MaxConcurrency = stuckSource{o.Source}, 1
-				o.Limits = limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return &c.tenant }})
+				o.Limits = limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return &tenant }})
 			})
 			evaluate := func(ctx context.Context, expr string, timeout time.Duration) error {
 				ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -64,7 +61,7 @@ func TestLiveRulesNeedNoSlotOfTheNode(t *testing.T) {
 			defer dashboard.Wait()
 			dashboard.Go(func() { _ = evaluate(t.Context(), "stuck", time.Minute) })
 			synctest.Wait()
-			if err := evaluate(limits.WithLiveRule(t.Context()), "up", time.Second); (err != nil) != c.liveWaits {
+			if err := evaluate(limits.WithLiveRule(t.Context()), "up", time.Second); err != nil {
 				t.Errorf("%s: a live rule got %v", name, err)
 			}
 			if evaluate(t.Context(), "up", time.Second) == nil {

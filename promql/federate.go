@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"herringbone/promql/queryable"
+	"herringbone/storage/budget"
 )
 
 // current is the newest sample of a series.
@@ -58,7 +59,9 @@ func (a *API) serveFederation(w http.ResponseWriter, r *http.Request) {
 	}
 	found, err := a.newest(r, selectors)
 	if err != nil {
-		a.metrics.federation.Inc()
+		if !budget.ReservationOf(r.Context()).Yielded() {
+			a.metrics.federation.Inc()
+		}
 		http.Error(w, err.Error(), sourceStatus(err))
 		return
 	}

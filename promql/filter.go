@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 
+	"herringbone/storage/budget"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
@@ -26,7 +27,11 @@ func ParseFilter(texts []string) (restrict.Filter, error) {
 	}
 	selectors, expanded := make([][]*labels.Matcher, len(texts)), 0
 	for i, text := range texts {
-		if countNodes(text, func(pattern string) { expanded += repeated(pattern) }); expanded > maxFilterExpanded {
+		countNodes(text, func(pattern string) {
+			_, growth := budget.MeasurePattern(pattern)
+			expanded += growth
+		})
+		if expanded > maxFilterExpanded {
 			return restrict.Filter{}, series.Errorf(series.ErrInvalid, "the regular expressions in the label selectors are too large")
 		}
 		var err error
@@ -57,6 +62,12 @@ func newFilter(selectors ...[]*labels.Matcher) (restrict.Filter, error) {
 		}
 	}
 	return restrict.New(selectors...), nil
+}
+
+// filterBytes returns the memory of the filter that NarrowFilter makes of the parameters.
+func filterBytes(params url.Values) int64 {
+	texts := slices.Concat(params["extra_filters[]"], params["extra_filters"])
+	return (&boundedParser{length: maxFilterBytes}).parsedBytes(texts...)
 }
 
 // NarrowFilter applies the parameters of VictoriaMetrics to f: a series must also have every extra_label, and match at

@@ -54,7 +54,10 @@ func (a *API) checkMaxSeries(r *http.Request, tenants series.TenantSet, filter r
 	var count int
 	var warnings []string
 	defer func() { admitted.End(admitted.Err()) }()
-	admitted.Work(func() { count, warnings, err = a.countSeries(ctx, d) })
+	err = admitted.Run(ctx, func(ctx context.Context) (err error) {
+		admitted.Work(func() { count, warnings, err = a.countSeries(ctx, d) })
+		return err
+	})
 	switch {
 	case err != nil:
 		return limits.WrapTimeout(ctx, err)

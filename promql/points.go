@@ -43,6 +43,11 @@ func (a *API) EachPoint(ctx context.Context, t series.Tenant, expr string, start
 		return err
 	}
 	forgetSeries := admitted.SeriesCheckpoint()
+	parsed := rangeParses * a.parser.parsedBytes(expr)
+	if err := reserveParsed(ctx, parsed); err != nil {
+		return err
+	}
+	defer admitted.Memory().Shrink(parsed)
 
 	runs := splitIntoRuns(start, periods)
 	if monthly || len(runs) > 1 {
@@ -69,6 +74,9 @@ func (a *API) EachPoint(ctx context.Context, t series.Tenant, expr string, start
 func (a *API) EachSeries(ctx context.Context, t series.Tenant, selector string, start, end time.Time, each func(labels.Labels)) error {
 	admitted, err := limits.Admitted(ctx, t)
 	if err != nil {
+		return err
+	}
+	if err := reserveParsed(ctx, a.parser.parsedBytes(selector)); err != nil {
 		return err
 	}
 	matchers, err := a.parser.ParseMetricSelector(selector)
@@ -117,7 +125,7 @@ func execRun(ctx context.Context, q prom.Query, warnings *annotations.Annotation
 	defer q.Close()
 	admitted := limits.QueryOf(ctx)
 	memory := admitted.Memory()
-	earlierRows := memory.Held()
+	before := memory.Held()
 	var res *prom.Result
 	admitted.Work(func() { res = q.Exec(ctx) })
 	matrix, err := res.Matrix()
@@ -125,11 +133,7 @@ func execRun(ctx context.Context, q prom.Query, warnings *annotations.Annotation
 		return classified(err)
 	}
 	warnings.Merge(res.Warnings)
-	// Exec has released everything but its result, although the caller still has the rows of earlier runs.
-	defer memory.Shrink(memory.Held())
-	if err := memory.Grow(ctx, earlierRows); err != nil {
-		return err
-	}
+	defer memory.Shrink(memory.Held() - before) // The result. The caller's rows stay.
 	for _, s := range matrix {
 		for _, p := range s.Floats {
 			if err := each(s.Metric, p.T, p.F, nil); err != nil {

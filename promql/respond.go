@@ -67,6 +67,13 @@ func (a *API) respondLimit(w http.ResponseWriter, r *http.Request, err error) {
 	a.respondError(w, r, code, status.Type(code), err)
 }
 
+// respondUnserved responds with the error of an admitted read that did not reach its handler, or not for a last time.
+func (a *API) respondUnserved(w http.ResponseWriter, r *http.Request, err error) {
+	httputil.SetCORS(w, a.origins, r)
+	code := sourceStatus(err)
+	a.respondError(w, r, code, status.Type(code), err)
+}
+
 func (a *API) write(w http.ResponseWriter, r *http.Request, code int, body apiv1.Response) {
 	b, err := json.Marshal(body)
 	if err != nil {

@@ -18,6 +18,7 @@ import (
 	"herringbone/internal/form"
 	"herringbone/internal/human"
 	"herringbone/promql/queryable"
+	"herringbone/storage/budget"
 )
 
 // This file has the routes and the middleware in front of them.
@@ -129,14 +130,23 @@ const (
 // boundBody refuses bodies that are too large before they cost memory. It also refuses
 // forms that cannot be read: a handler would ignore their parameters. Later handlers find
 // the form parsed. They would write parts of a multipart one to files, whatever the method.
+// They also find the request's memory reservation, which holds what has been received.
 func (a *API) boundBody(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		memory := a.opts.Memory.Open()
+		defer memory.Close()
+		r = r.WithContext(budget.WithReservation(r.Context(), memory))
+		r.Body = heldBody{r.Body, memory}
 		var err error
 		switch {
 		case r.Method == http.MethodPost && strings.HasSuffix(r.URL.Path, "/read"):
-			err = boundRead(w, r)
+			err = boundRead(w, r, memory)
 		default:
-			err = boundForm(w, r)
+			err = boundForm(w, r, memory)
+		}
+		if errors.Is(err, budget.ErrBusy) {
+			a.respondLimit(w, r, err)
+			return
 		}
 		if err != nil {
 			code := http.StatusBadRequest
@@ -151,14 +161,32 @@ func (a *API) boundBody(next http.Handler) http.Handler {
 	})
 }
 
-// boundForm parses the parameters of the URL and of the body.
-func boundForm(w http.ResponseWriter, r *http.Request) error {
+// heldBody reserves the bytes of a body as they arrive, so a client holds no more than it has sent.
+type heldBody struct {
+	io.ReadCloser
+	memory *budget.Reservation
+}
+
+func (b heldBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if full := b.memory.HoldRequest(int64(n)); full != nil {
+		return 0, full
+	}
+	return n, err
+}
+
+// boundForm parses the parameters of the URL and of the body. The request then holds only those, and its URL.
+func boundForm(w http.ResponseWriter, r *http.Request, memory *budget.Reservation) error {
 	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
-	return form.Parse(r)
+	if err := form.Parse(r); err != nil {
+		return err
+	}
+	form.DropBody(r)
+	return memory.SettleRequest(int64(len(r.URL.RawQuery) + form.Size(r.Form)))
 }
 
 // boundRead reads the body of a remote-read request and puts it back.
-func boundRead(w http.ResponseWriter, r *http.Request) error {
+func boundRead(w http.ResponseWriter, r *http.Request, memory *budget.Reservation) error {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRead))
 	if err != nil {
 		return fmt.Errorf("read body: %w", err)
@@ -170,8 +198,22 @@ func boundRead(w http.ResponseWriter, r *http.Request) error {
 	if n > maxReadDecoded {
 		return fmt.Errorf("decompressed request body exceeds the limit of %s", human.Bytes(maxReadDecoded))
 	}
-	r.Body = io.NopCloser(bytes.NewReader(body))
-	r.Form = r.URL.Query()                           // Whatever type the body has been given, it is no form.
-	r.Form.Set("match[]", remoteReadSelectors(body)) // For readText.
-	return nil
+	if err := memory.HoldRequest(int64(n)); err != nil {
+		return err
+	}
+	selectors, parsedBytes := remoteReadSelectors(body)
+	r.Body = &remoteReadBody{body: body, parsedBytes: parsedBytes}
+	r.Form = r.URL.Query()           // Whatever type the body has been given, it is no form.
+	r.Form.Set("match[]", selectors) // For readText.
+	return memory.SettleRequest(int64(len(r.URL.RawQuery) + len(body) + form.Size(r.Form)))
 }
+
+// remoteReadBody is the body of a remote-read request, which each attempt reads again.
+type remoteReadBody struct {
+	bytes.Reader
+	body        []byte
+	parsedBytes int64
+}
+
+func (r *remoteReadBody) rewind()      { r.Reset(r.body) }
+func (r *remoteReadBody) Close() error { return nil }

@@ -37,8 +37,8 @@ func lacksMemory(err error) bool {
 	return code == statusNoMemory || code == statusTooLarge
 }
 
-// allFailed returns the error for a request that no replica has served. A replica refuses for lack of memory only after it has
-// reached a quorum, so the shard is then available, whatever the others have said.
+// allFailed returns the error for a request that no replica has served. A replica that refuses for lack of memory may serve
+// a retry, so the shard does not count as unavailable then, whatever the others have said.
 func (s *shardNodes) allFailed(errs []error) error {
 	anyWith := func(code int) bool {
 		return slices.ContainsFunc(errs, func(err error) bool { return statusOf(err) == code })

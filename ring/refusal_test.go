@@ -17,6 +17,7 @@ import (
 	"herringbone/storage"
 	"herringbone/storage/budget"
 	"herringbone/storage/budget/budgettest"
+	"herringbone/storage/limits"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
 )
@@ -37,9 +38,13 @@ const (
 )
 
 func newLimitedShards(t *testing.T, length int) *limitedShards {
+	return newShardsThatWait(t, length, time.Hour)
+}
+
+func newShardsThatWait(t *testing.T, length int, wait time.Duration) *limitedShards {
 	c := &limitedShards{cluster: &cluster{t: t, size: 3, url: sqlitePath(t), silent: true}, memory: map[string]*budget.Budget{}}
 	c.tune = func(o *storage.Options) {
-		o.QueryMemory = budgettest.New(t, budget.MinMemory, time.Hour)
+		o.QueryMemory = budgettest.New(t, budget.MinMemory, wait)
 		c.memory[o.Node] = o.QueryMemory
 	}
 	c.begin(2 * c.size)
@@ -66,11 +71,10 @@ func (c *limitedShards) mustRead(from, to int64) {
 
 func TestRefusedReadContinuesOnAnotherReplica(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		c := newLimitedShards(t, largeSeries)
+		c := newShardsThatWait(t, largeSeries, 0) // They refuse before the reader hedges.
 		for _, idle := range c.shard {
 			var held []*budget.Reservation
 			for _, n := range c.shard {
-				n.must(c.memory[n.id].Resize(budget.MinMemory, 0)) // They refuse before the reader hedges.
 				if n != idle {
 					held = append(held, budgettest.FillLarge(t, c.memory[n.id]))
 				}
@@ -100,6 +104,48 @@ func TestOverloadedShardIsNoOutage(t *testing.T) {
 			t.Errorf("the reader avoids %v", avoided)
 		}
 		c.mustRead(0, smallSeries)
+	})
+}
+
+// query reads all samples as an admitted query, and returns how many attempts it took.
+func (c *limitedShards) query(ctx context.Context) (attempts int, err error) {
+	request := limits.Request{Tenants: series.NewTenantSet(series.DefaultTenant), MaxWait: 2 * time.Minute}
+	ctx, admitted, err := limits.Admitter{Memory: c.memory[c.reader.id]}.Admit(ctx, request)
+	c.reader.must(err)
+	defer admitted.End(nil)
+	err = admitted.Run(ctx, func(ctx context.Context) error {
+		attempts++
+		set, err := c.reader.store.Select(ctx, series.DefaultTenant, series.Query{MaxT: largeSeries})
+		if err != nil {
+			return err
+		}
+		return set.Close()
+	})
+	return attempts, err
+}
+
+func TestQueryRunsAgainUntilAShardHasMemory(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := newLimitedShards(t, largeSeries)
+		for _, n := range c.shard {
+			time.AfterFunc(20*time.Second, budgettest.FillLarge(t, c.memory[n.id]).Close)
+		}
+		if attempts, err := c.query(t.Context()); err != nil || attempts < 2 {
+			t.Errorf("got %v after %d attempts", err, attempts)
+		}
+	})
+}
+
+func TestRulesHaveTheirPriorityOnOtherShards(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := newLimitedShards(t, largeSeries)
+		for _, n := range c.shard {
+			export := budgettest.Fill(t, c.memory[n.id])
+			context.AfterFunc(export.Attempt(t.Context()), export.Close)
+		}
+		if attempts, err := c.query(limits.WithLiveRule(t.Context())); err != nil || attempts != 1 {
+			t.Errorf("got %v after %d attempts", err, attempts)
+		}
 	})
 }
 

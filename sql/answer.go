@@ -81,13 +81,17 @@ func (a *Answer) Close() error {
 		return nil
 	}
 	a.done = true
+	a.dropRows()
+	a.query.end(a.err)
+	return a.err
+}
+
+func (a *Answer) dropRows() {
 	if a.rows != nil {
 		a.rows.Close()
 	}
 	for a.rows == nil && a.nextReady() {
 	}
-	a.query.end(a.err)
-	return a.err
 }
 
 // batchCopies is how often the node holds a batch of the answer: as it came, as it is encoded, as it is sent.

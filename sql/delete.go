@@ -82,6 +82,9 @@ func (q *query) delete() (*Answer, error) {
 	if !q.request.Writes {
 		return nil, &UnexecutedDelete{Selectors: shown, MinT: d.MinT, MaxT: d.MaxT}
 	}
+	if !q.memory.Respond() { // A delete must not be repeated.
+		return nil, q.memory.Err()
+	}
 	receipts := []manifest.Tombstone{{Done: 1}}
 	if !d.Nothing {
 		q.session.Close() // Nobody needs to wait for the child while the store works.

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/internal/instrument"
+	"herringbone/internal/work"
 	"herringbone/sql/disk"
 	"herringbone/sql/duck"
 	"herringbone/sql/plan"
@@ -41,6 +42,8 @@ type Engine struct {
 	trees   *trees
 	tables  *tables.Node
 	metrics *metrics
+
+	restartSlots *work.FairSemaphore[series.Tenant] // See query.prepareRestart.
 }
 
 // NewEngine makes an Engine. The caller calls the pool's Run.
@@ -60,6 +63,8 @@ func NewEngine(o EngineOptions) (*Engine, error) {
 		opts: o, disk: space, trees: newTrees(),
 		tables:  tables.NewNode(tables.Options{Store: o.Store, Running: o.Tracker, Usage: o.Usage}),
 		metrics: newMetrics(o.Registerer),
+
+		restartSlots: work.NewFairSemaphore[series.Tenant](int64(max(o.Pool.Children()-1, 1)), nil),
 	}
 	e.scan = scan.NewNode(scan.Options{
 		Store: o.Store, Path: o.Path, Drop: o.Drop, Cache: o.Cache, Disk: space,

@@ -33,7 +33,7 @@ const (
 )
 
 // loadPromQL creates the table of each promql, promql_buckets and series call. It runs before anything else reserves memory,
-// because the PromQL engine releases all of the query's reservation except for its result.
+// because it releases all of the query's reservation once the worker has a table.
 func (q *query) loadPromQL() error {
 	for _, call := range q.statement.PromQL {
 		var err error

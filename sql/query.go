@@ -41,7 +41,8 @@ type query struct {
 	span    instrument.Span
 	running *queries.Running
 
-	admitted *limits.Query
+	admitted  *limits.Query
+	restarted bool // It has one of Engine.restartSlots.
 
 	session   *worker.Session
 	scan      *scan.Statement // nil until the session is ready.
@@ -56,15 +57,10 @@ type query struct {
 
 // end releases everything. err is the error that the query ended with.
 func (q *query) end(err error) {
-	if q.session != nil {
-		q.admitted.AddCPU(q.session.CPU())
-		q.session.Close() // Which removes the links.
+	read := q.release()
+	if q.restarted {
+		q.engine.restartSlots.Release(q.tenant, 1)
 	}
-	var read scan.Report
-	if q.scan != nil {
-		read = q.scan.Close()
-	}
-	q.disk.Close()
 	q.cancel()
 	q.engine.metrics.ended(q, read, err)
 	q.engine.tables.Ended(q.running, result(err), err)
@@ -72,6 +68,19 @@ func (q *query) end(err error) {
 	q.span.Number("files", int64(read.OpenedFiles))
 	q.span.Number("rows", q.running.Rows())
 	q.span.End(err)
+}
+
+// release frees what one attempt has used.
+func (q *query) release() (read scan.Report) {
+	if q.session != nil {
+		q.admitted.AddCPU(q.session.CPU())
+		q.session.Close() // Which removes the links.
+	}
+	if q.scan != nil {
+		read = q.scan.Close()
+	}
+	q.disk.Close()
+	return read
 }
 
 // report is what a query did, for its plan and the metrics.
@@ -105,7 +114,7 @@ func (q *query) shown(err error) error {
 		return nil
 	}
 	err = q.filter.Redact(err)
-	if ended := q.cancelled(err); errors.Is(ended, queries.ErrCancelled) || errors.As(ended, new(*budget.TooLargeError)) {
+	if ended := q.cancelled(err); errors.Is(ended, queries.ErrCancelled) || errors.Is(ended, budget.ErrBusy) || errors.As(ended, new(*budget.TooLargeError)) {
 		return ended
 	}
 	var d *duck.Error
@@ -127,6 +136,9 @@ func (q *query) shown(err error) error {
 // that did.
 func (q *query) cancelled(err error) error {
 	err = limits.WrapTimeout(q.ctx, err)
+	if cause := context.Cause(q.ctx); errors.Is(cause, budget.ErrBusy) {
+		return cause
+	}
 	if errors.Is(err, queries.ErrCancelled) || !errors.Is(context.Cause(q.ctx), queries.ErrCancelled) {
 		return err
 	}
@@ -153,7 +165,9 @@ func (e *Engine) Run(ctx context.Context, tenant series.Tenant, r Request) (answ
 	ctx, span := instrument.Trace(ctx, "SQL statement")
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	admitter := limits.Admitter{Limits: e.opts.Gate, Memory: e.opts.Memory, Tracker: e.opts.Tracker}
-	ctx, admitted, err := admitter.Admit(ctx, limits.Request{Tenants: series.NewTenantSet(tenant), Filter: filter, Kind: queries.SQL, Text: r.SQL})
+	ctx, admitted, err := admitter.Admit(ctx, limits.Request{
+		Tenants: series.NewTenantSet(tenant), Filter: filter, Kind: queries.SQL, Text: r.SQL, Bytes: int64(len(r.SQL)) + r.Params.Bytes(),
+	})
 	if err != nil {
 		cancel()
 		span.End(err)
@@ -164,7 +178,6 @@ func (e *Engine) Run(ctx context.Context, tenant series.Tenant, r Request) (answ
 		engine: e, limits: &most, tenant: tenant, filter: filter, request: r, ctx: ctx, cancel: cancel, span: span,
 		admitted: admitted, memory: admitted.Memory(), running: admitted.Running(), disk: e.disk.Open(),
 	}
-	q.schema = e.tables.Schema(ctx, tenant)
 	defer func() {
 		switch {
 		case err != nil:
@@ -174,7 +187,7 @@ func (e *Engine) Run(ctx context.Context, tenant series.Tenant, r Request) (answ
 			q.end(errors.New("internal error"))
 		}
 	}()
-	return q.run()
+	return q.runAttempts()
 }
 
 // run takes a child and brings the statement to its first rows.
@@ -199,8 +212,8 @@ func (q *query) run() (*Answer, error) {
 	if q.command.Explain && !q.command.Delete && q.filter.Restricts() {
 		return nil, errTenantWide("EXPLAIN") // It counts the files and rows of all series.
 	}
-	if q.session, err = q.engine.opts.Pool.Take(q.ctx, q.tenant); err != nil {
-		return nil, fmt.Errorf("wait for an SQL process: %w", err)
+	if err := q.takeWorker(q.ctx); err != nil {
+		return nil, err
 	}
 	spillBytes, err := q.disk.ClaimSpill(q.engine.opts.Pool.TempBytes())
 	if err != nil {

@@ -32,7 +32,7 @@ func TestPrintedKeys(t *testing.T) {
 		"defaults": {Default(), PrintOptions{}, "retention write_rate memory", "series_idle duty settle tls_config max_nodes"},
 		"all":      {Default(), PrintOptions{All: true}, "retention write_rate series_idle duty settle tls_config insecure_skip_verify max_nodes", ""},
 		"file":     {c, PrintOptions{File: file}, "retention series_idle duty units tls_config server_name", "settle page_cache headers max_nodes insecure_skip_verify"},
-		"flag":     {flag, PrintOptions{}, "max_nodes", "memory_wait"},
+		"flag":     {flag, PrintOptions{}, "max_nodes", "log_slower_than"},
 	} {
 		got, err := Print(tt.c, tt.o)
 		if err != nil {

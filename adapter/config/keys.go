@@ -588,7 +588,7 @@ type LimitsConfig struct {
 	// Storage quota. When the tenant's files reach this size, all of its writes fail with 429 until
 	// retention or a delete frees space. 0B means no limit.
 	StoredBytes Size `yaml:"stored_bytes"`
-	// Maximum number of concurrent queries and other reads per node.
+	// Maximum number of concurrent queries and other reads per node, except scheduled rule evaluations.
 	ConcurrentQueries int64 `yaml:"concurrent_queries"`
 	// Maximum number of samples that a query can read, except in SQL.
 	SamplesPerQuery int64 `yaml:"samples_per_query"`
@@ -643,8 +643,6 @@ type QueryConfig struct {
 	// nodes, but not SQL workers. 0B means 40% of the Go memory limit (see runtime.memory_limit), 20% without
 	// the query role, or else 60% without the ingest role.
 	Memory Size `yaml:"memory"`
-	// How long a query waits for memory held by other queries before it fails with 503. 0s means no waiting.
-	MemoryWait Duration `yaml:"memory_wait" rare:"yes"`
 	// Reads of any kind that take at least this long are written to the server log, with their source.
 	// 0s means that only those that hit a limit or are blocked are logged.
 	LogSlowerThan Duration `yaml:"log_slower_than" rare:"yes"`

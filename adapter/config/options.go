@@ -30,7 +30,6 @@ import (
 	"herringbone/storage"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/objectstore"
-	"herringbone/storage/budget"
 	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
@@ -241,7 +240,6 @@ func (l LimitsConfig) checks() (list []check) {
 func defaultQueryConfig() QueryConfig {
 	o := promql.DefaultOptions()
 	return QueryConfig{
-		MemoryWait:          Duration(budget.DefaultMemoryWait),
 		LogSlowerThan:       Duration(queries.DefaultSlow),
 		MaxSamples:          o.MaxSamples,
 		MaxLength:           Size(o.MaxLength),

@@ -24,6 +24,7 @@ var keyHints = map[string]string{
 	"tsdb":               "use storage.retention and the --data.dir flag",
 	"retention_period":   "did you mean storage.retention?",
 	"split_range":        "remove it, because it has no effect",
+	"memory_wait":        "remove it, because queries now wait for memory until query.timeout",
 }
 
 var unknownField = regexp.MustCompile(`field (.+) not found in type (\S+)`)

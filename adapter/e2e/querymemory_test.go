@@ -36,7 +36,6 @@ var (
 storage: {memory_per_generation: 24MiB, index_cache: 16MiB, page_cache: 16MiB}
 remote_write: {max_body: 8MiB, max_decoded_body: 8MiB, max_bytes_in_flight: 40MiB}
 compaction: {memory: 32MiB}
-query: {memory_wait: 5s}
 `}
 	fullQueryMemory = queryMemorySize{machine: 2 << 30, series: 10_000, clients: 50, batch: 2500, duration: 5 * time.Minute}
 )
@@ -185,7 +184,7 @@ func (r *queryMemoryRun) worst(q *worst) {
 		switch {
 		case err != nil:
 			r.wrong[fmt.Sprintf("%s: %v", q.name, err)]++
-		case status == http.StatusServiceUnavailable || status == q.status && (sum == q.sum || status != http.StatusOK):
+		case status == q.status && (sum == q.sum || status != http.StatusOK):
 		default:
 			r.wrong[fmt.Sprintf("%s: status %d, alone it was %d; the same answer: %v", q.name, status, q.status, sum == q.sum)]++
 		}
@@ -239,7 +238,7 @@ func (r *queryMemoryRun) judge(t *testing.T) {
 	t.Logf("peak %.0f MiB; %d small queries, p99 %v; %.0f samples/s, p99 %v",
 		m.peak/(1<<20), len(r.smalls), quick, float64(len(r.acks)*r.batch)/r.duration.Seconds(), acknowledged)
 	t.Logf("answers: %v", r.statuses)
-	for _, reason := range []string{"timeout", "youngest", "queue", "too_large"} {
+	for _, reason := range []string{"timeout", "aborted", "queue", "too_large"} {
 		v, err := r.node.metricValue(fmt.Sprintf("herringbone_query_memory_refused_total{reason=%q}", reason))
 		t.Logf("refused by %s: %v %v", reason, v, err)
 	}

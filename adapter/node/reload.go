@@ -326,7 +326,7 @@ func (n *node) tune(c config.Config) error {
 		return err
 	}
 	n.tenantLimits.Store(n.limitsOf(c))
-	errs := []error{n.queryMemory.Resize(size, time.Duration(c.Query.MemoryWait)), n.store.Tune(o), n.configurePipeline(c)}
+	errs := []error{n.queryMemory.Resize(size), n.store.Tune(o), n.configurePipeline(c)}
 	if n.compactor != nil {
 		errs = append(errs, n.compactor.Tune(compaction))
 	}

@@ -326,7 +326,7 @@ func queryMemory(c config.Config, reg prometheus.Registerer) (*budget.Budget, er
 	if err != nil {
 		return nil, err
 	}
-	b, err := budget.NewBudget(budget.BudgetOptions{Size: size, Wait: time.Duration(c.Query.MemoryWait), Registerer: reg})
+	b, err := budget.NewBudget(budget.BudgetOptions{Size: size, Wait: budget.DefaultWait, Registerer: reg})
 	if err != nil {
 		return nil, fmt.Errorf("query memory: %w", err)
 	}

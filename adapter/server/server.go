@@ -552,6 +552,13 @@ func (a *answer) SetWriteDeadline(t time.Time) error {
 	return nil
 }
 
+// LimitEachWrite implements stall.Limiter.
+func (a *answer) LimitEachWrite(d time.Duration) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.time = min(a.time, d)
+}
+
 func (a *answer) Write(p []byte) (n int, err error) {
 	defer a.rest()
 	for {

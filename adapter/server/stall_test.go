@@ -54,3 +54,23 @@ func TestErrorIsSentLongAfterCancellation(t *testing.T) {
 		}
 	})
 }
+
+func TestStalledQueryResponseEndsEarlierThanOthers(t *testing.T) {
+	var blocked chan time.Duration
+	inTime(t, func(w http.ResponseWriter, _ *http.Request) {
+		stall.Limit(w)
+		began := time.Now()
+		_, _ = w.Write(make([]byte, 16<<20))
+		blocked <- time.Since(began)
+	}, func(t *testing.T, c *http.Client) {
+		blocked = make(chan time.Duration)
+		resp, err := c.Get("http://127.0.0.1/")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		if d := <-blocked; d != stall.Timeout { // In simulated time.
+			t.Errorf("the handler was blocked for %v", d)
+		}
+	})
+}

@@ -24,6 +24,43 @@ func Parse(r *http.Request) error {
 	return r.ParseMultipartForm(32 << 20)
 }
 
+// smallBody is a body that is not worth freeing.
+const smallBody = 2 << 10
+
+// DropBody lets the text of a parsed body be freed. A name or value without escapes is a part of that text, and would keep all of it.
+func DropBody(r *http.Request) {
+	if r.ContentLength >= 0 && r.ContentLength <= smallBody {
+		return
+	}
+	clones := map[string]string{} // So that the two maps still share their strings.
+	clone := func(s string) string {
+		if _, found := clones[s]; !found {
+			clones[s] = strings.Clone(s)
+		}
+		return clones[s]
+	}
+	for _, parameters := range []*url.Values{&r.Form, &r.PostForm} {
+		copied := make(url.Values, len(*parameters))
+		for name, values := range *parameters {
+			for _, v := range values {
+				copied.Add(clone(name), clone(v))
+			}
+		}
+		*parameters = copied
+	}
+}
+
+// Size is the length of all names and values.
+func Size(parameters url.Values) (n int) {
+	for name, values := range parameters {
+		n += len(name)
+		for _, v := range values {
+			n += len(v)
+		}
+	}
+	return n
+}
+
 // parameterName matches what a client can mean as a name. Any other text becomes a name when it is sent as a form by mistake, as
 // curl -d does with JSON.
 var parameterName = regexp.MustCompile(`^[\w.\-\[\]]+$`)

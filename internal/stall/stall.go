@@ -1,4 +1,4 @@
-// Package stall keeps a client that has stopped reading from holding on to a request that was cancelled.
+// Package stall keeps a client that has stopped reading from holding on to what its request uses.
 package stall
 
 import (
@@ -6,6 +6,22 @@ import (
 	"net/http"
 	"time"
 )
+
+// Timeout is how long a client may pause while its query holds memory or an SQL worker, whatever its protocol.
+const Timeout = 30 * time.Second
+
+// Limiter is a response writer that bounds the time of each write.
+type Limiter interface{ LimitEachWrite(time.Duration) }
+
+// Limit applies Timeout to the writes of a response. A test's recorder stays without a limit.
+func Limit(w http.ResponseWriter) {
+	switch w := w.(type) {
+	case Limiter:
+		w.LimitEachWrite(Timeout)
+	case interface{ Unwrap() http.ResponseWriter }:
+		Limit(w.Unwrap())
+	}
+}
 
 // grace is enough to deliver the error to a client that is still reading.
 const grace = 2 * time.Second

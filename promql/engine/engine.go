@@ -38,6 +38,8 @@ type Engine struct {
 	Results *Results
 	// Splitter spreads expensive range queries over several nodes. If it is nil, the engine neither sends nor accepts parts.
 	Splitter *Splitter
+	// ParsedBytes returns the memory to reserve for the expression of a part. Callers reserve that of a whole query.
+	ParsedBytes func(texts ...string) int64
 
 	Columnar bool             // Joins are narrowed, and queries are evaluated by columns where that is possible.
 	options  columnar.Options // Of both evaluators. A query may have a lookback of its own.
@@ -61,6 +63,8 @@ func New(opts prom.EngineOpts, concurrency int, m *Metrics) *Engine {
 		turns:      newTurns(),
 		compiling:  make(chan struct{}, max(4*concurrency, 16)),
 		Metrics:    m,
+
+		ParsedBytes: func(...string) int64 { return 0 },
 
 		options: columnar.Options{
 			MaxSamples:    opts.MaxSamples,
@@ -122,7 +126,11 @@ func (q *query) Exec(ctx context.Context) *prom.Result {
 		res = q.admit(ctx, first)
 		res.Err = limits.WrapTimeout(ctx, res.Err)
 	}
-	running.End(classifyLimit(res.Err))
+	if budget.ReservationOf(ctx).Yielded() {
+		running.Discard()
+	} else {
+		running.End(classifyLimit(res.Err))
+	}
 	queryable.AddPartialWarnings(ctx, &res.Warnings)
 	return res
 }
@@ -139,16 +147,15 @@ func classifyLimit(err error) error {
 
 // admit evaluates the query when it has a slot.
 func (q *query) admit(ctx context.Context, t series.Tenant) *prom.Result {
-	begin, gate := time.Now(), q.engine.gateFor(ctx)
-	running, turn, err := q.enter(ctx, gate, t)
+	begin, memory := time.Now(), budget.ReservationOf(ctx)
+	slot := &slot{gate: q.engine.gateFor(ctx), tenant: t}
+	defer slot.end()
+	running, turn, err := q.enter(ctx, slot, memory.IsLarge())
 	if err != nil {
 		return &prom.Result{Err: err}
 	}
 	defer turn.end()
 	ctx = series.WithTurn(ctx, turn)
-	slot := &slot{gate: gate, tenant: t, held: true}
-	defer slot.end()
-	memory := budget.ReservationOf(ctx)
 	memory.OnWait(func() { turn.end(); slot.leave() }, slot.enter)
 	defer memory.OnWait(nil, nil)
 	waited := time.Since(begin)
@@ -164,7 +171,7 @@ func (q *query) admit(ctx context.Context, t series.Tenant) *prom.Result {
 		again()
 		res = q.evaluateUntyped(ctx, res)
 	}
-	memory.Settle(resultBytes(res.Value))
+	memory.Settle(held + resultBytes(res.Value))
 	return q.explain.finish(q, res, waited, time.Since(begin)-waited)
 }
 
@@ -199,15 +206,13 @@ func (q *query) evaluate(ctx context.Context, running int) *prom.Result {
 	return p.Finish(ctx, res)
 }
 
-func (q *query) enter(ctx context.Context, g *gate, t series.Tenant) (running int, turn *turn, err error) {
+func (q *query) enter(ctx context.Context, s *slot, large bool) (running int, turn *turn, err error) {
 	timer, ctx := q.Query.Stats().Timers.GetSpanTimer(ctx, stats.ExecQueueTime)
 	defer timer.Finish()
 	q.engine.Metrics.waiting.Inc()
 	defer q.engine.Metrics.waiting.Dec()
-	if running, err = g.enter(ctx, t); err == nil {
-		if turn, err = q.engine.turns.begin(ctx, t); err != nil {
-			g.leave(t)
-		}
+	if running, err = s.begin(ctx, large); err == nil {
+		turn, err = q.engine.turns.begin(ctx, s.tenant)
 	}
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):

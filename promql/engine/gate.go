@@ -12,7 +12,7 @@ import (
 )
 
 // gate bounds the queries that run at once and knows how many do. Large queries, which are
-// those that had to wait for memory, get only some of its slots: however many there are,
+// those that have outgrown the budget's small lane, get only some of its slots: however many there are,
 // small queries go on. Tenants share both fairly.
 type gate struct {
 	slots   *work.FairSemaphore[series.Tenant]
@@ -77,6 +77,19 @@ type slot struct {
 	held    bool       // It has a slot.
 	large   bool       // It has one of the large ones as well.
 	ended   bool
+}
+
+// begin waits for the query's first slot, and returns how many are then in use. The caller calls end, even after an error.
+func (s *slot) begin(ctx context.Context, large bool) (running int, err error) {
+	if large {
+		if err := s.gate.large.Acquire(ctx, s.tenant, 1); err != nil {
+			return 0, err
+		}
+		s.large = true
+	}
+	running, err = s.gate.enter(ctx, s.tenant)
+	s.held = err == nil
+	return running, err
 }
 
 // leave is called before a goroutine waits for memory.

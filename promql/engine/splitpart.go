@@ -122,12 +122,15 @@ func (e *Engine) EvaluatePart(ctx context.Context, admitter limits.Admitter, sou
 	}
 	ctx, cancel := context.WithTimeout(series.WithLack(ctx), e.timeout)
 	defer cancel()
-	ctx, admitted, err := admitter.Admit(ctx, limits.Request{Tenants: r.Tenants, Filter: r.Filter, Kind: queries.PromQL, Part: true})
+	ctx, admitted, err := admitter.Admit(ctx, limits.Request{Tenants: r.Tenants, Filter: r.Filter, Kind: queries.PromQL, Bytes: int64(len(request)), Part: true})
 	if err != nil {
 		return err
 	}
 	defer admitted.End(nil)
 
+	if err := budget.Reserve(ctx, e.ParsedBytes(r.Expr)); err != nil {
+		return err
+	}
 	var x *Explanation
 	if r.Explain {
 		x = &Explanation{}

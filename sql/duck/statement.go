@@ -25,6 +25,28 @@ type Params struct {
 	Named      map[string]any
 }
 
+// Bytes estimates the memory of the values.
+func (p Params) Bytes() (bytes int64) {
+	for _, v := range p.Positional {
+		bytes += valueBytes(v)
+	}
+	for name, v := range p.Named {
+		bytes += int64(len(name)) + valueBytes(v)
+	}
+	return bytes
+}
+
+func valueBytes(v any) int64 {
+	bytes := int64(32)
+	switch v := v.(type) {
+	case string:
+		bytes += int64(len(v))
+	case []byte:
+		bytes += int64(len(v))
+	}
+	return bytes
+}
+
 // prepare makes one statement ready to run. Nothing has run when it fails.
 func (i *Instance) prepare(sql string, params Params) (duckdb.PreparedStatement, error) {
 	st, err := i.prepareUnbound(sql)

@@ -12,14 +12,12 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/ipc"
 	"google.golang.org/grpc/metadata"
 
+	"herringbone/internal/stall"
 	"herringbone/sql"
 	"herringbone/sql/duck"
 	"herringbone/sql/format"
 	"herringbone/storage/series"
 )
-
-// stallTimeout is how long a client may take to accept one batch while it holds an SQL worker.
-const stallTimeout = 30 * time.Second
 
 var (
 	errInvalidTicket = series.Errorf(series.ErrInvalid, "invalid ticket or handle: expected a JSON object with sql_query")
@@ -108,7 +106,7 @@ func sendResult(ctx context.Context, r sql.Request, stream flight.FlightService_
 	out := format.NewArrow(flight.NewRecordWriter(stream, ipc.WithSchema(format.ArrowSchema(a.Schema))), a.Schema)
 	for a.Next() {
 		// A client that still reads gets the statement's timeout as an error.
-		stalled := time.AfterFunc(min(stallTimeout, time.Until(a.Deadline())+time.Second), ctx.Value(abortKey{}).(context.CancelFunc))
+		stalled := time.AfterFunc(min(stall.Timeout, time.Until(a.Deadline())+time.Second), ctx.Value(abortKey{}).(context.CancelFunc))
 		err := out.Write(a.Batch())
 		if stalled.Stop(); err != nil {
 			return cmp.Or(a.Interrupted(), err)

@@ -129,6 +129,7 @@ func (h *handler) stream(ctx context.Context, w *heldWriter, tenant series.Tenan
 			err = closeErr
 		}
 	}()
+	stall.Limit(w.to)
 	defer stall.AbortWrites(a.Context(), w.to)()
 	if req.Relay && a.CanRelay() && format.AsIs(a.Schema) {
 		return a.Relay(w)

@@ -35,6 +35,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 	"golang.org/x/sync/semaphore"
 
+	"herringbone/internal/stall"
 	"herringbone/sql"
 	"herringbone/storage/series"
 )
@@ -49,7 +50,7 @@ const (
 	maxSessionBytes = 8 << 20   // Of prepared statements and portals together.
 	startupTimeout  = 10 * time.Second
 	idleTimeout     = time.Hour
-	stallTimeout    = 30 * time.Second // For a client that stops reading or fetching a result.
+	stallTimeout    = stall.Timeout // For a client that stops reading or fetching a result.
 	// spareSockets are accepted beyond the connection limit, to authenticate, to cancel, or to be told about the limit.
 	spareSockets = 64
 )

@@ -74,6 +74,9 @@ func NewPool(o Options, reg prometheus.Registerer, log *slog.Logger) (*Pool, err
 // Dir is Options.Dir. What others than the pool put there is removed when Run starts.
 func (p *Pool) Dir() string { return p.opts.Dir }
 
+// Children is Options.Children.
+func (p *Pool) Children() int { return p.opts.Children }
+
 // TempBytes is Options.TempBytes.
 func (p *Pool) TempBytes() int64 { return p.opts.TempBytes }
 

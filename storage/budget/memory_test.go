@@ -12,8 +12,8 @@ import (
 
 const mib = 1 << 20
 
-// newBudget has a lane of 16 MiB for small queries, 256 KiB each, and 48 MiB for
-// large ones.
+// newBudget has a lane of 8 MiB for small queries, 256 KiB each, 4 MiB for rules, 4 MiB for requests, and 48 MiB for
+// large queries.
 func newBudget(t *testing.T, wait time.Duration) *Budget {
 	t.Helper()
 	b, err := NewBudget(BudgetOptions{Size: 64 * mib, Wait: wait})
@@ -37,6 +37,13 @@ func grow(ctx context.Context, r *Reservation, n int64) <-chan error {
 	return done
 }
 
+func checkIdle(t *testing.T, b *Budget) {
+	t.Helper()
+	if b.Reserved() != 0 || len(b.holders) != 0 || len(b.contenders) != 0 || len(b.queue) != 0 {
+		t.Errorf("left: %d bytes, %d holders, %d contenders, %d in the queue", b.Reserved(), len(b.holders), len(b.contenders), len(b.queue))
+	}
+}
+
 func TestGivesAllBack(t *testing.T) {
 	b := newBudget(t, 0)
 	small, large := b.Open(), b.Open()
@@ -56,9 +63,7 @@ func TestGivesAllBack(t *testing.T) {
 	large.Close()
 	large.Close()
 	small.Close()
-	if b.Reserved() != 0 || b.holders != 0 || b.parked != 0 {
-		t.Errorf("left: %d bytes, %d holders, %d parked", b.Reserved(), b.holders, b.parked)
-	}
+	checkIdle(t, b)
 	if err := large.Grow(t.Context(), 1); err == nil {
 		t.Error("a closed reservation grew")
 	}
@@ -86,9 +91,9 @@ func TestSmallQueriesPassLargeOnes(t *testing.T) {
 		mustGrow(t, holder, 48*mib)
 		done := grow(t.Context(), waiting, mib)
 		synctest.Wait()
-		for range smallQueries / 2 {
+		for range smallQueries {
 			small := b.Open()
-			mustGrow(t, small, b.first) // Waits never: the bubble's clock stands.
+			mustGrow(t, small, b.small.each) // Waits never: the bubble's clock stands.
 		}
 		holder.Close()
 		if err := <-done; err != nil {
@@ -100,38 +105,40 @@ func TestSmallQueriesPassLargeOnes(t *testing.T) {
 // However many large queries wait, small ones find their lane.
 func TestWaitersLeaveSpaceForSmallOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBudget(t, time.Second)
+		b := newBudget(t, 0)
 		holder := b.Open()
 		mustGrow(t, holder, 48*mib)
-		refused := 0
-		var waits []<-chan error
+		var waits []*job
 		for range 4 * smallQueries {
-			r := b.Open()
-			mustGrow(t, r, b.first)
-			done := grow(t.Context(), r, mib)
-			synctest.Wait()
-			select {
-			case err := <-done:
-				if !errors.Is(err, errQueue) || !errors.Is(err, series.ErrOverload) {
-					t.Fatalf("refused with %v", err)
-				}
-				refused++
-				r.Close()
-			default:
-				waits = append(waits, done)
-			}
+			waits = append(waits, start(t, b, job{steps: []int64{b.small.each, mib}}))
 		}
-		if len(waits) != smallQueries/2 || refused != 4*smallQueries-len(waits) {
-			t.Errorf("%d wait, %d are refused", len(waits), refused)
+		if b.Waiting() != len(waits) || b.small.used != 0 {
+			t.Errorf("%d wait, with %d bytes of the small lane", b.Waiting(), b.small.used)
 		}
-		small := b.Open()
-		mustGrow(t, small, b.first)
-		for _, done := range waits {
-			if err := <-done; !errors.Is(err, ErrBusy) {
-				t.Errorf("after the wait: %v", err)
-			}
-		}
+		holder.Close()
+		succeed(t, waits...)
+		checkIdle(t, b)
 	})
+}
+
+func TestLongRequestsLeaveSpaceForShortOnes(t *testing.T) {
+	b := newBudget(t, 0)
+	alone := b.Open()
+	if err := alone.HoldRequest(2 * b.requests.size); err != nil {
+		t.Errorf("a request that is alone: %v", err)
+	}
+	alone.Close()
+	accepted := 0
+	for range 100 {
+		if err := b.Open().HoldRequest(mib / 2); err == nil {
+			accepted++
+		} else if !errors.Is(err, errQueueFull) {
+			t.Fatal(err)
+		}
+	}
+	if err := b.Open().HoldRequest(4 << 10); err != nil || accepted != 7 {
+		t.Errorf("after %d long requests, a short one got %v", accepted, err)
+	}
 }
 
 func TestWaitIsBounded(t *testing.T) {
@@ -149,8 +156,8 @@ func TestWaitIsBounded(t *testing.T) {
 		if err := b.Open().Grow(ctx, mib); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("with a context that ends first: %v", err)
 		}
-		if b.Waiting() != 0 || b.parked != 0 {
-			t.Errorf("%d wait, %d bytes parked", b.Waiting(), b.parked)
+		if b.Waiting() != 0 {
+			t.Errorf("%d wait", b.Waiting())
 		}
 	})
 }
@@ -206,10 +213,10 @@ func TestTheYoungestMakesWay(t *testing.T) {
 		oldDone := grow(t.Context(), old, 2*mib)
 		synctest.Wait()
 		err := young.Grow(t.Context(), 2*mib)
-		if !errors.Is(err, errYoungest) {
+		if !errors.Is(err, errAborted) {
 			t.Fatalf("the youngest got %v", err)
 		}
-		if err := young.Grow(t.Context(), 1); !errors.Is(err, errYoungest) {
+		if err := young.Grow(t.Context(), 1); !errors.Is(err, errAborted) {
 			t.Errorf("it went on: %v", err)
 		}
 		young.Close()

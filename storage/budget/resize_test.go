@@ -18,7 +18,7 @@ func TestResize(t *testing.T) {
 		mustGrow(t, holder, 40*mib)
 		done := grow(t.Context(), waiter, 40*mib)
 		synctest.Wait()
-		if err := b.Resize(128*mib, time.Hour); err != nil {
+		if err := b.Resize(128 * mib); err != nil {
 			t.Fatal(err)
 		}
 		if err := <-done; err != nil || b.Reserved() != 80*mib || b.Most() != 96*mib {
@@ -28,7 +28,7 @@ func TestResize(t *testing.T) {
 		late := b.Open()
 		done = grow(t.Context(), late, 30*mib)
 		synctest.Wait()
-		if err := b.Resize(32*mib, time.Hour); err != nil {
+		if err := b.Resize(32 * mib); err != nil {
 			t.Fatal(err)
 		}
 		var large *TooLargeError
@@ -38,7 +38,7 @@ func TestResize(t *testing.T) {
 		if holder.Held() != 40*mib {
 			t.Errorf("the holder has %d", holder.Held())
 		}
-		if err := b.Resize(1, 0); !errors.Is(err, series.ErrInvalid) || b.Size() != 32*mib {
+		if err := b.Resize(1); !errors.Is(err, series.ErrInvalid) || b.Size() != 32*mib {
 			t.Errorf("a budget of one byte: %v, size %d", err, b.Size())
 		}
 		holder.Close()

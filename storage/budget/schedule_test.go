@@ -62,8 +62,9 @@ func schedule(t *testing.T, seed uint64) {
 	if time.Since(begin) != 0 {
 		t.Errorf("somebody waited %v for nobody", time.Since(begin))
 	}
-	if b.Reserved() != 0 || b.holders != 0 || b.blocked != 0 || b.parked != 0 || len(b.queue) != 0 || slots.Load() != 0 {
-		t.Errorf("left: %d bytes, %d holders, %d blocked, %d parked, %d in the queue, %d slots", b.Reserved(), b.holders, b.blocked, b.parked, len(b.queue), slots.Load())
+	checkIdle(t, b)
+	if slots.Load() != 0 {
+		t.Errorf("%d slots are left", slots.Load())
 	}
 	if served.Load() == 0 {
 		t.Error("nobody was served")

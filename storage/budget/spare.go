@@ -27,7 +27,7 @@ func (r *Reservation) TakeSpare(n int64) bool {
 	full := b.heap.isFull()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	needed := r.small + r.large
+	needed := r.used
 	if full || r.refused != nil || r.limit > 0 && needed+r.spare+n > r.limit {
 		return false
 	}
@@ -49,7 +49,7 @@ func (r *Reservation) ReturnSpare(n int64) {
 	b := r.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.releaseSpare(&r.account, n)
+	b.releaseSpare(r, n)
 }
 
 // InUse is Held with the query's spare memory.
@@ -59,10 +59,10 @@ func (r *Reservation) InUse() int64 {
 	}
 	r.budget.mu.Lock()
 	defer r.budget.mu.Unlock()
-	return r.small + r.large + r.spare
+	return r.used + r.spare
 }
 
-func (b *Budget) releaseSpare(a *account, n int64) {
+func (b *Budget) releaseSpare(a *Reservation, n int64) {
 	n = min(n, a.spare)
 	a.spare -= n
 	b.spare -= n

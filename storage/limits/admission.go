@@ -31,12 +31,19 @@ type Request struct {
 	// listed by Query.Track once it has been parsed. Limits.BlockedQueries are matched against Text.
 	Kind queries.Kind
 	Text string
-	// MaxWait bounds the time in the queue. If it is 0, only the context does.
+	// Bytes is the memory of the request's text and parameters, apart from what Memory holds already.
+	Bytes int64
+	// MaxWait is the time after which the read stops waiting for a slot or for memory. If it is 0, only the context ends that.
 	MaxWait time.Duration
+	// Memory is a reservation that the caller has opened, to hold the request while it was received. If it is nil, Admit opens one.
+	Memory *budget.Reservation
 	// Part marks a part of a query that another node coordinates. It fails with series.ErrOverload instead of waiting for
 	// a slot, and leaves usage accounting to that node.
 	Part bool
 }
+
+// requestBytes is the memory of an admitted request, without its text and its connection.
+const requestBytes = 4 << 10
 
 // maxQueuedQueries is how many queries of a tenant may wait for one of its query slots.
 const maxQueuedQueries = 100
@@ -48,10 +55,11 @@ var noLimits = func() *Limiter {
 }()
 
 // Admit waits for a query slot of each tenant, opens a memory reservation and lists the query. The strictest value of
-// each limit applies. The read runs under the returned context, and the caller calls Query.End after it has sent the
+// each limit applies. The read runs under the returned context, by Query.Run, and the caller calls Query.End after it has sent the
 // result. The context starts a series.ReadScope.
 //
-// It fails with the error of ctx, with queries.ErrBlocked, or with an *Error if too many queries are waiting already.
+// It fails with the error of ctx or with queries.ErrBlocked. If too many queries are waiting already, it fails with an *Error
+// for those of the tenant, and with budget.ErrBusy for those of the node.
 func (a Admitter) Admit(ctx context.Context, r Request) (context.Context, *Query, error) {
 	if len(r.Tenants) == 0 {
 		return ctx, nil, errors.New("query has no tenant")
@@ -61,28 +69,27 @@ func (a Admitter) Admit(ctx context.Context, r Request) (context.Context, *Query
 		g = noLimits
 	}
 	g.active.observe(r.Tenants[0])
-	q := &Query{limiter: g, tracker: a.Tracker, tenants: r.Tenants, filter: r.Filter, kind: r.Kind, part: r.Part, timed: g.opts.MeasureCPU}
+	q := &Query{limiter: g, tracker: a.Tracker, tenants: r.Tenants, filter: r.Filter, kind: r.Kind, text: r.Text, part: r.Part, timed: g.opts.MeasureCPU}
 	for _, t := range r.Tenants {
 		q.join(t)
 	}
 	arrived := time.Now()
+	q.openMemory(ctx, a.Memory, &r)
 	err := g.checkBlocked(ctx, &r)
-	if err == nil {
-		err = q.takeSlots(ctx, r.MaxWait)
+	if err == nil && !IsLiveRule(ctx) {
+		if err = q.memory.HoldRequest(requestBytes + r.Bytes); err == nil {
+			err = q.takeSlots(ctx, r.MaxWait)
+		}
 	}
 	if err != nil {
+		q.memory.Close()
 		q.release()
 		if !r.Part { // The coordinator evaluates a rejected part itself.
 			a.Tracker.Rejected(ctx, queries.Query{Tenants: r.Tenants, Kind: r.Kind, Text: r.Text}, time.Since(arrived), err)
 		}
 		return ctx, nil, err
 	}
-	q.began, q.memory = time.Now(), a.Memory.Open()
-	if allowed := q.limits.MemoryPerQuery; allowed > 0 {
-		q.memory.SetLimit(allowed, func(needs int64) error {
-			return q.tooLarge(memoryPerQuery, "needs at least %s of memory, exceeding the limit of %s", human.Bytes(needs), human.Bytes(allowed))
-		})
-	}
+	q.began = time.Now()
 	ctx = context.WithValue(budget.WithReservation(ctx, q.memory), queryKey{}, q)
 	ctx = series.NewReadScope(ctx)
 	if q.limits.TimePerQuery > 0 {
@@ -94,6 +101,29 @@ func (a Admitter) Admit(ctx context.Context, r Request) (context.Context, *Query
 		ctx, q.running = q.Track(ctx, queries.Query{Kind: r.Kind, Text: r.Text})
 	}
 	return ctx, q, nil
+}
+
+// openMemory gives the query its reservation, with its priority, deadline and limit.
+func (q *Query) openMemory(ctx context.Context, from *budget.Budget, r *Request) {
+	q.memory = r.Memory
+	if q.memory == nil {
+		q.memory = from.Open()
+	}
+	q.memory.SetPriority(r.Tenants[0], budget.Priority{Rule: IsLiveRule(ctx)})
+	switch {
+	case r.Part: // The coordinator evaluates it if it waits for long.
+	case IsLiveRule(ctx) && q.limits.TimePerQuery > 0: // Its deadline decides when it is overdue.
+		q.memory.WaitUntil(time.Now().Add(stricter(r.MaxWait, q.limits.TimePerQuery)))
+	case r.MaxWait > 0:
+		q.memory.WaitUntil(time.Now().Add(r.MaxWait))
+	default:
+		q.memory.WaitUntil(time.Time{})
+	}
+	if allowed := q.limits.MemoryPerQuery; allowed > 0 {
+		q.memory.SetLimit(allowed, func(needs int64) error {
+			return q.tooLarge(memoryPerQuery, "needs at least %s of memory, exceeding the limit of %s", human.Bytes(needs), human.Bytes(allowed))
+		})
+	}
 }
 
 // member is one tenant of a query.
@@ -200,6 +230,9 @@ func (q *Query) Track(ctx context.Context, about queries.Query) (context.Context
 		return ctx, nil
 	}
 	about.Tenants = q.tenants
+	if q.restarted && q.running == nil { // The entry stands for the whole query, with its earlier attempts.
+		return q.tracker.BeginAt(ctx, about, q.began)
+	}
 	return q.tracker.Begin(ctx, about)
 }
 

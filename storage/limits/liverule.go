@@ -4,9 +4,9 @@ import "context"
 
 type liveRuleKey struct{}
 
-// WithLiveRule marks the queries under the returned context as the current evaluation of a rule. They do not wait for the node's
-// query slots, so that dashboards cannot hold up alerts, and the caller must bound how many run at once. The tenant's limits and
-// the memory budget still apply.
+// WithLiveRule marks the queries under the returned context as the current evaluation of a rule. So that dashboards cannot hold up
+// alerts, they need no query slot of the node or the tenant, and have priority in the memory budget. The caller must bound how many run
+// at once. The tenant's limits for a single query still apply.
 func WithLiveRule(ctx context.Context) context.Context {
 	return context.WithValue(ctx, liveRuleKey{}, true)
 }

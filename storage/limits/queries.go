@@ -35,12 +35,16 @@ type Query struct {
 	members []member // The tenants that have query limits, or all of them if CPU time is measured.
 	limits  Limits   // The strictest per-query limits of the members.
 	kind    queries.Kind
+	text    string
 	part    bool // See Request.Part.
 	began   time.Time
 	memory  *budget.Reservation
 	running *queries.Running
 	cancel  context.CancelFunc
 	ended   sync.Once
+
+	restarted     bool // Set by Run, between two attempts.
+	beforeRestart func(context.Context) error
 
 	exceeded atomic.Pointer[budget.TooLargeError] // The first limit that the query exceeded.
 	outage   atomic.Pointer[error]                // The first status.Outage that WrapTimeout saw.

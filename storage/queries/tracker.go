@@ -58,11 +58,16 @@ type runningKey struct{}
 // returned, which Cancel ends, and reserves its memory where ctx says. A nil Tracker
 // adds nothing.
 func (t *Tracker) Begin(ctx context.Context, q Query) (context.Context, *Running) {
+	return t.BeginAt(ctx, q, time.Now())
+}
+
+// BeginAt is Begin for a query that began earlier.
+func (t *Tracker) BeginAt(ctx context.Context, q Query, began time.Time) (context.Context, *Running) {
 	if t == nil {
 		return ctx, nil
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	r := &Running{Query: q, Source: SourceOf(ctx), Began: time.Now(), nested: Of(ctx) != nil, tracker: t, cancel: cancel, memory: budget.ReservationOf(ctx)}
+	r := &Running{Query: q, Source: SourceOf(ctx), Began: began, nested: Of(ctx) != nil, tracker: t, cancel: cancel, memory: budget.ReservationOf(ctx)}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.last++
@@ -149,6 +154,17 @@ func (r *Running) End(err error) {
 		one.Source = r.owner()
 		t.owners.at(now).add(sumKey{tenants: r.Tenants.String(), owner: one.Source.withoutForwardedFor()}, r.Tenants, &one)
 	}
+}
+
+// Discard is End for an entry that another one will continue, so it is neither logged nor summed up.
+func (r *Running) Discard() {
+	if r == nil {
+		return
+	}
+	r.cancel(nil)
+	r.tracker.mu.Lock()
+	defer r.tracker.mu.Unlock()
+	delete(r.tracker.active, r.ID)
 }
 
 // Rejected logs a query that failed before Begin, after it had waited for some time.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"herringbone/storage/budget"
 	"herringbone/storage/series"
@@ -45,7 +46,13 @@ func (r *response[T]) receive(part []byte, decode decodeFunc[T]) (err error) {
 
 // reserve adds to the query's memory. The memory is returned if the response turns out to be incomplete.
 func (r *response[T]) reserve(ctx context.Context, bytes int64) error {
-	if err := budget.Reserve(ctx, bytes); err != nil {
+	memory := budget.ReservationOf(ctx)
+	if memory == nil {
+		return nil
+	}
+	stalled := time.AfterFunc(maxMemoryWait, func() { memory.Yield(budget.ErrBusy) })
+	defer stalled.Stop()
+	if err := memory.Grow(ctx, bytes); err != nil {
 		return err
 	}
 	r.reserved += bytes
@@ -53,7 +60,7 @@ func (r *response[T]) reserve(ctx context.Context, bytes int64) error {
 }
 
 // send returns one complete response. It does not retry if this node could not accept a part, or if the shard is
-// overloaded: each of its replicas has then refused.
+// overloaded: each of its replicas has then refused, and the whole query is restarted if that is possible.
 func send[T any](ctx context.Context, shard Shard, req *request, decode decodeFunc[T]) (response[T], error) {
 	body := req.encode()
 	for attempt := 1; ; attempt++ {
@@ -67,7 +74,11 @@ func send[T any](ctx context.Context, shard Shard, req *request, decode decodeFu
 			return r, nil
 		}
 		budget.ReservationOf(ctx).Shrink(r.reserved)
-		permanent := rejected != nil || ctx.Err() != nil || errors.Is(err, series.ErrInvalid) || errors.Is(err, status.ErrSaturated)
+		if rejected == nil && errors.Is(err, status.ErrSaturated) {
+			budget.ReservationOf(ctx).Yield(err)
+			return response[T]{}, err
+		}
+		permanent := rejected != nil || ctx.Err() != nil || errors.Is(err, series.ErrInvalid)
 		if permanent || attempt == maxAttempts {
 			return response[T]{}, err
 		}
@@ -91,7 +102,7 @@ type shardState struct {
 
 // readShard sends a read request, with the stamp that the shard has last returned to the context's query.
 func readShard[T any](ctx context.Context, c *Client, shard Shard, req request, decode decodeFunc[T]) (response[T], error) {
-	req.Catalog = c.Catalog.Snapshot().Version()
+	req.Catalog, req.Priority = c.Catalog.Snapshot().Version(), budget.ReservationOf(ctx).Priority()
 	state := series.InReadScope[shardState](ctx, shard)
 	if err := state.omitted.Load(); err != nil {
 		return response[T]{}, *err

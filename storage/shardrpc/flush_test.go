@@ -32,7 +32,7 @@ func TestFlushForSeveralDeletes(t *testing.T) {
 			t.Errorf("got %v, want %s: %v", peer.calls, want, err)
 		}
 
-		_, selectors, err := parseRequest(req.encode())
+		selectors, err := req.compile()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/budget"
 	"herringbone/storage/series"
 )
 
@@ -39,6 +40,8 @@ type request struct {
 
 	Checked Stamp `json:"checked,omitzero"`  // From an earlier response to the same query.
 	Catalog int64 `json:"catalog,omitempty"` // The version of the client's snapshot.
+
+	Priority budget.Priority `json:"priority,omitzero"` // Of the client's query.
 
 	Limit        int      `json:"limit,omitempty"`
 	NoValues     bool     `json:"no_values,omitempty"` // Only timestamps and staleness markers are needed.
@@ -78,28 +81,30 @@ func (r *request) encode() []byte {
 	return body
 }
 
-// parseRequest returns a request and its selectors, of which there is at least one.
-func parseRequest(body []byte) (r request, selectors [][]*labels.Matcher, err error) {
+func parseRequest(body []byte) (r request, err error) {
 	if err := json.Unmarshal(body, &r); err != nil {
-		return r, nil, series.Errorf(series.ErrInvalid, "decode peer request: %w", err)
+		return r, series.Errorf(series.ErrInvalid, "decode peer request: %w", err)
 	}
-	if _, err := series.ParseTenant(string(r.Tenant)); err != nil {
-		return r, nil, err
-	}
-	selectors = make([][]*labels.Matcher, max(len(r.Matchers), 1))
+	_, err = series.ParseTenant(string(r.Tenant))
+	return r, err
+}
+
+// compile returns the request's selectors, of which there is at least one.
+func (r *request) compile() ([][]*labels.Matcher, error) {
+	selectors := make([][]*labels.Matcher, max(len(r.Matchers), 1))
 	for i, list := range r.Matchers {
 		for _, m := range list {
 			if m.Type < labels.MatchEqual || m.Type > labels.MatchNotRegexp {
-				return r, nil, series.Errorf(series.ErrInvalid, "unknown matcher type %d in peer request", int(m.Type))
+				return nil, series.Errorf(series.ErrInvalid, "unknown matcher type %d in peer request", int(m.Type))
 			}
 			parsed, err := labels.NewMatcher(m.Type, string(m.Name), string(m.Value))
 			if err != nil {
-				return r, nil, series.Errorf(series.ErrInvalid, "decode matcher in peer request: %w", err)
+				return nil, series.Errorf(series.ErrInvalid, "decode matcher in peer request: %w", err)
 			}
 			selectors[i] = append(selectors[i], parsed)
 		}
 	}
-	return r, selectors, nil
+	return selectors, nil
 }
 
 func (r *request) query(matchers []*labels.Matcher) series.Query {

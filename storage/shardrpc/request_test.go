@@ -25,7 +25,11 @@ func TestWireFormat(t *testing.T) {
 		t.Errorf("%s, not %s", got, want)
 	}
 	released := strings.Replace(want, "{", `{"protocol":2,`, 1) // Release 0.11.0 adds this field.
-	if _, sets, err := parseRequest([]byte(released)); err != nil || len(sets) != 1 || sets[0][0].String() != `a=~"b.*"` {
+	parsed, err := parseRequest([]byte(released))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if sets, err := parsed.compile(); err != nil || len(sets) != 1 || sets[0][0].String() != `a=~"b.*"` {
 		t.Errorf("%v, %v", sets, err)
 	}
 }
@@ -36,7 +40,7 @@ type cannedShard struct{ parts [][]byte }
 func (s *cannedShard) Turns() uint64 { return 0 }
 
 func (s *cannedShard) Ask(_ context.Context, body []byte, fn func([]byte) error) (err error) {
-	_, _, err = parseRequest(body)
+	_, err = parseRequest(body)
 	for _, part := range s.parts {
 		err = errors.Join(err, fn(part))
 	}

@@ -41,14 +41,18 @@ type Replica interface {
 // The error wraps series.ErrInvalid if the request is malformed or of an unknown kind. A read that gets no memory
 // fails with the error of budget.Reservation.Grow. A nil budget is unlimited.
 func Serve(ctx context.Context, replica Replica, catalog Catalog, memory *budget.Budget, body []byte, emit func(part []byte) error) error {
-	req, selectors, err := parseRequest(body)
+	req, err := parseRequest(body)
 	if err != nil {
 		return err
 	}
-	h := &handler{replica: replica, catalog: catalog, req: &req, selectors: selectors, emit: emit}
+	h := &handler{replica: replica, catalog: catalog, req: &req, emit: emit}
 	var serve func(context.Context) error
 	switch req.Kind {
 	case kindFlush:
+		selectors, err := req.compile()
+		if err != nil {
+			return err
+		}
 		deletes, err := req.deletes(selectors)
 		if err != nil {
 			return err
@@ -73,18 +77,7 @@ func Serve(ctx context.Context, replica Replica, catalog Catalog, memory *budget
 	default:
 		return series.Errorf(series.ErrInvalid, "unknown peer request type %.20q", req.Kind)
 	}
-	if err := h.check(ctx); err != nil {
-		return err
-	}
-	ctx, reservation, err := h.admit(ctx, memory)
-	defer reservation.Close()
-	if err != nil {
-		return err
-	}
-	if err := serve(ctx); err != nil {
-		return err
-	}
-	return h.begin() // The response may be empty.
+	return h.admit(ctx, memory, len(body), serve)
 }
 
 // handler serves one read request.
@@ -95,6 +88,7 @@ type handler struct {
 	selectors [][]*labels.Matcher
 	emit      func([]byte) error
 	checked   Stamp
+	memory    *budget.Reservation
 	buffers   *budget.Tally // The memory in which parts are encoded.
 	begun     bool
 }
@@ -113,12 +107,15 @@ func (h *handler) begin() error {
 	if h.begun {
 		return nil
 	}
+	if !h.memory.Respond() {
+		return h.memory.Err()
+	}
 	h.begun = true
 	return h.emit(header{h.checked, h.catalog.Snapshot().Version()}.encode())
 }
 
 // send emits a part. The header is held back until the first one, because a response that has begun cannot say why it fails.
-// So a read reserves the memory for its largest part before it sends any, and is never refused afterwards.
+// So a read reserves the memory for its largest part before it sends any. Only an overdue rule can abort it afterwards.
 func (h *handler) send(part []byte) error {
 	if err := h.begin(); err != nil {
 		return err

@@ -18,18 +18,18 @@ func New(t testing.TB, size int64, wait time.Duration) *budget.Budget {
 	return b
 }
 
-// FillLarge reserves all the memory of an idle budget that large queries can have.
+// FillLarge reserves all the memory of an idle budget that large queries can have, for a response that does not end.
 func FillLarge(t testing.TB, b *budget.Budget) *budget.Reservation {
 	t.Helper()
 	return hold(t, b, b.Most())
 }
 
-// Fill reserves all the memory of an idle budget. It returns the reservation of FillLarge. The rest is never released.
+// Fill reserves all the memory of an idle budget that readers can have. It returns the reservation of FillLarge. The rest is never released.
 func Fill(t testing.TB, b *budget.Budget) *budget.Reservation {
 	t.Helper()
 	const piece = 4 << 10 // It divides the reserve for small queries, if the size is a whole number of MiB.
 	large := FillLarge(t, b)
-	for b.Reserved() < b.Size() {
+	for range (b.Size() - b.Most()) / 2 / piece {
 		hold(t, b, piece)
 	}
 	return large
@@ -41,5 +41,6 @@ func hold(t testing.TB, b *budget.Budget, bytes int64) *budget.Reservation {
 	if err := r.Grow(t.Context(), bytes); err != nil {
 		t.Fatal(err)
 	}
+	r.Respond()
 	return r
 }
