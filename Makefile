@@ -413,6 +413,12 @@ CLUSTER_SIZE ?= --pods=500 --duration=3h15m
 bench-cluster: build versitygw postgres
 	./bin/herringbone bench kubernetes dashboards --topology=all $(CLUSTER_SIZE) --versitygw $(VERSITYGW) --prometheus= --victoria-metrics= $(BENCHFLAGS)
 
+# More queries at once than fit in memory, on one node and on two shards.
+.PHONY: bench-contention
+bench-contention: build versitygw postgres
+	./bin/herringbone bench kubernetes contention $(BENCHFLAGS)
+	./bin/herringbone bench kubernetes contention --shards=2 --versitygw $(VERSITYGW) $(BENCHFLAGS)
+
 # A year of history in S3. The first run builds the store, and later runs reuse it.
 BUCKET_STORE ?= $(CACHE)/bucket-year
 

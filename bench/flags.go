@@ -36,7 +36,8 @@ func register(app *kingpin.Application) map[string]func(ctx context.Context) err
 	for _, add := range []func(*kingpin.Application) (*kingpin.CmdClause, func(context.Context) error){
 		writeCommand, queryCommand, compareCommand, recordCommand, fleetCommand, weeksCommand, sizeCommand,
 		kubernetesHistoryCommand, kubernetesSteadyCommand, kubernetesRealtimeCommand, kubernetesBucketCommand,
-		kubernetesDashboardsCommand, kubernetesMonthCommand, kubernetesChurnCommand, histogramsCommand, otlpCommand, restrictedCommand,
+		kubernetesDashboardsCommand, kubernetesMonthCommand, kubernetesChurnCommand, kubernetesContentionCommand,
+		histogramsCommand, otlpCommand, restrictedCommand,
 	} {
 		clause, run := add(app)
 		commands[clause.FullCommand()] = run

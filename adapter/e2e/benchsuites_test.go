@@ -63,6 +63,18 @@ func TestBenchTopologies(t *testing.T) {
 		"--pods=10", "--duration=15m", "--unflushed=5m", "--viewers=3", "--delay=1ms", "--only=first|cluster-resources/refresh|viewers", "--versitygw="+storagetest.Binary(t))
 }
 
+func TestBenchContention(t *testing.T) {
+	tier.In(t, tier.Release)
+	t.Parallel()
+	for _, shards := range []string{"--shards=0", "--shards=2"} {
+		out, err := benchCommand(t, "kubernetes", "contention", "--pods=20", "--duration=20m", "--viewers=2", "--rounds=1", shards,
+			"--versitygw="+storagetest.Binary(t)).CombinedOutput()
+		if err != nil || !regexp.MustCompile(`median: \d`).Match(out) {
+			t.Errorf("%s: %v\n%s", shards, err, out)
+		}
+	}
+}
+
 func TestBenchSuiteWithFiles(t *testing.T) {
 	tier.In(t, tier.Release)
 	t.Parallel()
