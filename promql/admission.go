@@ -64,7 +64,7 @@ func (a *API) withAdmission(next http.Handler) http.Handler {
 			defer a.remoteReads.Release(tenants[0], 1)
 		}
 		parsed, header := a.parsedBytes(r, kind), maps.Clone(w.Header())
-		err = admitted.Run(ctx, func(ctx context.Context) error {
+		err = admitted.Run(func(ctx context.Context) error {
 			if err := reserveParsed(ctx, parsed); err != nil {
 				return limits.WrapTimeout(ctx, err)
 			}

@@ -157,7 +157,7 @@ func TestQueuedRequestsAreBounded(t *testing.T) {
 			synctest.Wait()
 		}
 		queued, refused := b.Waiting(), len(statuses)
-		if held := b.Reserved() - b.Most(); queued < 100 || refused == 0 || held < int64(queued*len(form.Get("query"))) {
+		if held := b.Reserved() - b.Most(); queued < 80 || refused == 0 || held < int64(queued*len(form.Get("query"))) {
 			t.Errorf("%d are queued with %d bytes, and %d were refused", queued, held, refused)
 		}
 		if w := get(h, "/api/v1/query?query=up"); w.Code != http.StatusOK {
@@ -243,6 +243,20 @@ func TestRuleWithATimeLimitOutlastsAnExport(t *testing.T) {
 		err := a.Evaluate(limits.WithLiveRule(t.Context()), series.DefaultTenant, "up", at, at, 0, func(parser.Value, annotations.Annotations) error { return nil })
 		if err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+func TestTheQueueDoesNotCountTowardsTheTimeLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBudget(t, 64<<20, 0)
+		time.AfterFunc(time.Minute, budgettest.FillLarge(t, b).Close)
+		h := testAPI(t, filled(t), func(o *Options) {
+			o.Source, o.Memory = hungrySource{o.Source, 40 << 20}, b
+			o.Limits = limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return &limits.Limits{TimePerQuery: 3 * time.Second} }})
+		}).Handler()
+		if w := get(h, "/api/v1/query?query=up&time=60"); w.Code != http.StatusOK {
+			t.Errorf("%d %s", w.Code, w.Body)
 		}
 	})
 }

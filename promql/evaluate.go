@@ -25,15 +25,15 @@ func (o Options) Parser() parser.Parser {
 // Evaluate runs a query without HTTP, under the same admission control and limits as a request. It is an instant query at
 // start if step is 0. The result is only valid until use returns. A result that may be incomplete is a series.ErrNotReady.
 func (a *API) Evaluate(ctx context.Context, t series.Tenant, expr string, start, end time.Time, step time.Duration, use func(parser.Value, annotations.Annotations) error) error {
+	ctx, cancel := context.WithTimeout(ctx, a.opts.Timeout) // For all attempts together.
+	defer cancel()
 	admitter := limits.Admitter{Limits: a.opts.Limits, Memory: a.opts.Memory, Tracker: a.opts.Tracker}
-	ctx, admitted, err := admitter.Admit(ctx, limits.Request{Tenants: series.NewTenantSet(t), Kind: queries.PromQL, Text: expr, MaxWait: a.opts.Timeout})
+	_, admitted, err := admitter.Admit(ctx, limits.Request{Tenants: series.NewTenantSet(t), Kind: queries.PromQL, Text: expr, MaxWait: a.opts.Timeout})
 	if err != nil {
 		return err
 	}
 	defer admitted.End(nil)
-	ctx, cancel := context.WithTimeout(ctx, a.opts.Timeout) // For all attempts together.
-	defer cancel()
-	return admitted.Run(ctx, func(ctx context.Context) error {
+	return admitted.Run(func(ctx context.Context) error {
 		return a.evaluateOnce(series.WithLack(ctx), expr, start, end, step, use)
 	})
 }

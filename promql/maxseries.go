@@ -47,20 +47,20 @@ func (a *API) checkMaxSeries(r *http.Request, tenants series.TenantSet, filter r
 	}
 	admitter := limits.Admitter{Limits: a.opts.Limits, Memory: a.opts.Memory, Tracker: a.opts.Tracker}
 	lookup := limits.Request{Tenants: tenants, Filter: filter, Kind: queries.Lookup, Text: readText(r, queries.Lookup), MaxWait: a.opts.Timeout}
-	ctx, admitted, err := admitter.Admit(r.Context(), lookup)
+	_, admitted, err := admitter.Admit(r.Context(), lookup)
 	if err != nil {
 		return err
 	}
 	var count int
 	var warnings []string
 	defer func() { admitted.End(admitted.Err()) }()
-	err = admitted.Run(ctx, func(ctx context.Context) (err error) {
+	err = admitted.Run(func(ctx context.Context) (err error) {
 		admitted.Work(func() { count, warnings, err = a.countSeries(ctx, d) })
-		return err
+		return limits.WrapTimeout(ctx, err)
 	})
 	switch {
 	case err != nil:
-		return limits.WrapTimeout(ctx, err)
+		return err
 	case count > d.maxSeries:
 		return fmt.Errorf("%w, because the number of matching series exceeds max_series=%d", errNotDeleted, d.maxSeries)
 	case len(warnings) > 0:

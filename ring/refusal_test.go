@@ -110,10 +110,10 @@ func TestOverloadedShardIsNoOutage(t *testing.T) {
 // query reads all samples as an admitted query, and returns how many attempts it took.
 func (c *limitedShards) query(ctx context.Context) (attempts int, err error) {
 	request := limits.Request{Tenants: series.NewTenantSet(series.DefaultTenant), MaxWait: 2 * time.Minute}
-	ctx, admitted, err := limits.Admitter{Memory: c.memory[c.reader.id]}.Admit(ctx, request)
+	_, admitted, err := limits.Admitter{Memory: c.memory[c.reader.id]}.Admit(ctx, request)
 	c.reader.must(err)
 	defer admitted.End(nil)
-	err = admitted.Run(ctx, func(ctx context.Context) error {
+	err = admitted.Run(func(ctx context.Context) error {
 		attempts++
 		set, err := c.reader.store.Select(ctx, series.DefaultTenant, series.Query{MaxT: largeSeries})
 		if err != nil {

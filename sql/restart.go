@@ -9,7 +9,7 @@ import (
 func (q *query) runAttempts() (answer *Answer, err error) {
 	initial := *q
 	q.admitted.BeforeRestart(q.prepareRestart)
-	err = q.admitted.Run(q.ctx, func(ctx context.Context) (err error) {
+	err = q.admitted.Run(func(ctx context.Context) (err error) {
 		q.ctx, q.schema = ctx, q.engine.tables.Schema(ctx, q.tenant)
 		answer, err = q.run()
 		if q.memory.Respond() {
@@ -29,6 +29,7 @@ func (q *query) runAttempts() (answer *Answer, err error) {
 // prepareRestart takes a worker before the query queues for memory. In the other order, it could hold memory for which the
 // statements in the workers wait. Not all workers can be taken in this way, so that small statements still find one.
 func (q *query) prepareRestart(ctx context.Context) error {
+	q.ctx = ctx // It has the cause of a cancellation in the queue.
 	if !q.restarted {
 		if err := q.engine.restartSlots.Acquire(ctx, q.tenant, 1); err != nil {
 			return fmt.Errorf("wait for query memory (query.memory): %w", err)

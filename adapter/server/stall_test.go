@@ -74,3 +74,25 @@ func TestStalledQueryResponseEndsEarlierThanOthers(t *testing.T) {
 		}
 	})
 }
+
+func TestAbortEndsABlockedWriteAtOnce(t *testing.T) {
+	var blocked chan time.Duration
+	inTime(t, func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeoutCause(r.Context(), time.Second, stall.ErrAborted)
+		defer cancel()
+		defer stall.AbortWrites(ctx, w)()
+		began := time.Now()
+		_, _ = w.Write(make([]byte, 16<<20))
+		blocked <- time.Since(began)
+	}, func(t *testing.T, c *http.Client) {
+		blocked = make(chan time.Duration)
+		resp, err := c.Get("http://127.0.0.1/")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		if d := <-blocked; d != time.Second { // In simulated time.
+			t.Errorf("the handler was blocked for %v", d)
+		}
+	})
+}

@@ -3,6 +3,7 @@ package stall
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"time"
 )
@@ -26,12 +27,19 @@ func Limit(w http.ResponseWriter) {
 // grace is enough to deliver the error to a client that is still reading.
 const grace = 2 * time.Second
 
-// AbortWrites makes blocked writes to w fail soon after ctx ends. The caller must call stop before it cancels ctx itself.
+// ErrAborted is the cause of a cancellation that cannot wait for the client, because others need what its request holds.
+var ErrAborted = errors.New("the query was aborted")
+
+// AbortWrites makes blocked writes to w fail soon after ctx ends, or at once for ErrAborted. The caller must call stop before it cancels ctx itself.
 func AbortWrites(ctx context.Context, w http.ResponseWriter) (stop func()) {
 	done := make(chan struct{})
 	cancel := context.AfterFunc(ctx, func() {
 		defer close(done)
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(grace)) // A test's recorder has no deadlines.
+		deadline := time.Now()
+		if !errors.Is(context.Cause(ctx), ErrAborted) {
+			deadline = deadline.Add(grace)
+		}
+		_ = http.NewResponseController(w).SetWriteDeadline(deadline) // A test's recorder has no deadlines.
 	})
 	return func() {
 		if !cancel() {

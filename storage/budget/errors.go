@@ -8,6 +8,7 @@ import (
 
 	"herringbone/internal/human"
 	"herringbone/internal/instrument"
+	"herringbone/internal/stall"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
 )
@@ -19,7 +20,7 @@ var (
 	errTimeout   = fmt.Errorf("timed out in the query queue: %w", ErrBusy)
 	errQueueFull = fmt.Errorf("the query queue is full: %w", ErrBusy)
 	// errAborted ends a query that must give its memory back, and cannot be restarted.
-	errAborted = fmt.Errorf("the query was aborted to free its memory: %w", ErrBusy)
+	errAborted = fmt.Errorf("%w to free its memory: %w", stall.ErrAborted, ErrBusy)
 )
 
 // errFull is ErrBusy for a large query while all parts of the process together leave none.

@@ -121,6 +121,24 @@ func TestWaitersLeaveSpaceForSmallOnes(t *testing.T) {
 	})
 }
 
+func TestAFullQueueLeavesSpaceForSmallRequests(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *Budget) {
+		holder := b.Open()
+		mustGrow(t, holder, 48*mib)
+		var panels []*job
+		for range 100 {
+			panels = append(panels, start(t, b, job{request: 64 << 10, steps: []int64{mib}}))
+		}
+		succeed(t, start(t, b, job{request: 64 << 10, steps: []int64{1000}}))
+		if last := panels[len(panels)-1]; !errors.Is(last.err, errQueueFull) {
+			t.Errorf("the last panel got %v", last.err)
+		}
+		queued := b.Waiting()
+		holder.Close()
+		succeed(t, panels[:queued]...)
+	})
+}
+
 func TestLongRequestsLeaveSpaceForShortOnes(t *testing.T) {
 	b := newBudget(t, 0)
 	alone := b.Open()

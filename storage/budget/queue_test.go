@@ -20,6 +20,7 @@ const testTimeout = 2 * time.Minute
 type job struct {
 	rule    series.Tenant // "" for a reader.
 	age     time.Duration
+	request int64
 	steps   []int64       // It grows by each,
 	work    time.Duration // works for so long after each,
 	respond time.Duration // and then keeps its memory for so long, unless it is aborted.
@@ -52,6 +53,7 @@ func (j *job) run(t *testing.T, b *Budget) {
 	defer r.Close()
 	r.SetPriority(j.rule, Priority{Rule: j.rule != "", Age: j.age})
 	r.WaitUntil(j.began.Add(j.timeout))
+	j.err = r.HoldRequest(j.request)
 	for j.err == nil {
 		if j.responded {
 			t.Error("a query was restarted after it had responded")

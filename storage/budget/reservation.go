@@ -96,11 +96,14 @@ func (r *Reservation) Priority() Priority {
 	return Priority{Rule: r.rule, Age: time.Since(r.arrived)}
 }
 
+// untilDeadline is the maxWait of a query that only its deadline stops.
+const untilDeadline = time.Duration(math.MaxInt64)
+
 // WaitUntil lets the query wait for memory up to a deadline, or without one if it is zero, instead of for BudgetOptions.Wait.
 // The deadline ends with Respond, because a response may take longer. WaitUntil must be called before Grow.
 func (r *Reservation) WaitUntil(deadline time.Time) {
 	if r != nil {
-		r.maxWait, r.waitsEnd = math.MaxInt64, deadline
+		r.maxWait, r.waitsEnd = untilDeadline, deadline
 	}
 }
 
@@ -239,11 +242,21 @@ func (r *Reservation) take(n int64) (w *waiter, grown bool, err error) {
 		if wasLarge || !r.canRestart() {
 			return w, false, nil
 		}
-		b.yield(r, restartQueued, ErrBusy) // So that it does not fill its first lane while it waits.
+		b.queueOrRefuse(r)
 		return nil, false, r.refused
 	}
 	b.dispatch()
 	return nil, false, r.refused
+}
+
+// queueOrRefuse ends the attempt of a query that has turned out to be large, so that it does not fill its first lane while it waits.
+// Waiting readers must leave a quarter of the requests' lane to small ones, which pass through it quickly.
+func (b *Budget) queueOrRefuse(r *Reservation) {
+	if others := b.requests.used - r.request; !r.rule && others > b.requests.size/4*3 {
+		b.stop(r, b.refusal(reasonQueue, errQueueFull))
+		return
+	}
+	b.yield(r, restartQueued, ErrBusy)
 }
 
 // stopForFullHeap refuses a reader. A rule tries again, because the readers that have filled the heap may only just have ended.
@@ -328,8 +341,10 @@ func (r *Reservation) wait(ctx context.Context, w *waiter) error {
 	switch {
 	case w.granted || w.err != nil: // At the same time.
 		return w.err
-	case ctx.Err() != nil:
+	case ctx.Err() != nil && r.maxWait == untilDeadline:
 		b.dequeue(w, b.refusal(reasonTimeout, ctx.Err()))
+	case ctx.Err() != nil: // No query need fail: a read for another node is cancelled as soon as another replica responds.
+		b.dequeue(w, ctx.Err())
 	default:
 		b.stop(r, b.refusal(reasonTimeout, errTimeout))
 	}

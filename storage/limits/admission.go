@@ -91,16 +91,13 @@ func (a Admitter) Admit(ctx context.Context, r Request) (context.Context, *Query
 	}
 	q.began = time.Now()
 	ctx = context.WithValue(budget.WithReservation(ctx, q.memory), queryKey{}, q)
-	ctx = series.NewReadScope(ctx)
-	if q.limits.TimePerQuery > 0 {
-		ctx, q.cancel = context.WithTimeoutCause(ctx, q.limits.TimePerQuery, &timeLimitError{q})
-	} else {
-		ctx, q.cancel = context.WithCancel(ctx)
-	}
+	ctx, q.cancel = context.WithCancel(ctx)
 	if r.Kind != "" && r.Kind != queries.PromQL {
 		ctx, q.running = q.Track(ctx, queries.Query{Kind: r.Kind, Text: r.Text})
 	}
-	return ctx, q, nil
+	q.untimed = ctx
+	q.startAttempt()
+	return q.attempt, q, nil
 }
 
 // openMemory gives the query its reservation, with its priority, deadline and limit.
@@ -242,13 +239,14 @@ func (q *Query) End(err error) {
 		q.memory.Close()
 		q.running.End(err)
 		q.cancel()
+		q.stopTimer()
 		if !q.part {
 			q.limiter.opts.Meter.RecordQuery(q.tenants, q.samples.Load(), q.CPU())
 		}
 		q.recordUsage(samplesPerQuery, q.samples.Load())
 		q.recordUsage(seriesPerQuery, q.series.Load())
 		if q.outage.Load() == nil {
-			q.recordUsage(timePerQuery, int64(time.Since(q.began)))
+			q.recordUsage(timePerQuery, int64(time.Since(q.attemptBegan)))
 		}
 		q.release()
 	})

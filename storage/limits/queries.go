@@ -43,7 +43,12 @@ type Query struct {
 	cancel  context.CancelFunc
 	ended   sync.Once
 
-	restarted     bool // Set by Run, between two attempts.
+	// Run changes these between two attempts. Each has a time limit and a series.ReadScope of its own.
+	untimed       context.Context
+	attempt       context.Context
+	attemptBegan  time.Time
+	stopTimer     context.CancelFunc
+	restarted     bool
 	beforeRestart func(context.Context) error
 
 	exceeded atomic.Pointer[budget.TooLargeError] // The first limit that the query exceeded.

@@ -2,31 +2,41 @@ package limits
 
 import (
 	"context"
+	"time"
 
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
 
-// Run calls attempt, and calls it again whenever the query has had to give its memory back. ctx is the one from Admit.
+// Run calls attempt, and calls it again whenever the query has had to give its memory back.
 //
 // Before attempt sends or changes anything, it must call Respond on the query's reservation, and return if that is denied. Its
 // context then lasts until End. Anything else that the query must wait for, such as a slot, must be taken before Run and
 // kept, be taken by BeforeRestart, or be given up while the query waits for memory. Otherwise two queries could wait for each other.
 //
 // Run returns the error of the last attempt, or the reason why the query could not wait for another.
-func (q *Query) Run(ctx context.Context, attempt func(context.Context) error) error {
-	forget, scope := q.Checkpoint(), ctx
+func (q *Query) Run(attempt func(context.Context) error) error {
+	forget := q.Checkpoint()
 	for {
-		if err := attempt(q.memory.Attempt(scope)); q.memory.Respond() {
+		if err := attempt(q.memory.Attempt(q.attempt)); q.memory.Respond() {
 			return err
 		}
 		forget()
+		q.stopTimer()
 		q.outage.Store(nil)
 		q.restarted = true
-		if err := q.requeue(ctx); err != nil {
-			return WrapTimeout(ctx, err)
+		if err := q.requeue(q.untimed); err != nil {
+			return err
 		}
-		scope = series.NewReadScope(ctx) // The old one remembers the shards that were unavailable.
+		q.startAttempt()
+	}
+}
+
+// startAttempt starts the tenant's time limit, towards which the time in the queue does not count.
+func (q *Query) startAttempt() {
+	q.attempt, q.attemptBegan, q.stopTimer = series.NewReadScope(q.untimed), time.Now(), func() {}
+	if q.limits.TimePerQuery > 0 {
+		q.attempt, q.stopTimer = context.WithTimeoutCause(q.attempt, q.limits.TimePerQuery, &timeLimitError{q})
 	}
 }
 
