@@ -102,6 +102,8 @@ func TestConnectivityNamesMissingPrivileges(t *testing.T) {
 		exec(`GRANT ` + privilege + ` ON ALL TABLES IN SCHEMA public TO ` + role)
 		wantCheckFails(t, cfg, "needs the SELECT, INSERT, UPDATE and DELETE privileges")
 	}
+	exec(`GRANT DELETE ON files TO ` + role)
+	wantCheckFails(t, cfg, "privileges on all its tables")
 	exec(`GRANT DELETE ON ALL TABLES IN SCHEMA public TO ` + role)
 	wantCheckPasses(t, cfg, "the bucket belongs to this catalog")
 	flushOneSample(t, cfg, "b")

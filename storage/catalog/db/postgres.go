@@ -274,14 +274,15 @@ type WriteAccess struct {
 	Standby   bool
 	HasTables bool
 	MayCreate bool // Tables in the schema.
-	MayChange bool // The rows of the table files, which stands for all tables.
+	MayChange bool // The rows of all tables that exist.
 }
 
 // WriteAccess needs no migration.
 func (d *DB) WriteAccess(ctx context.Context) (a WriteAccess, err error) {
 	// With a list of privileges, has_table_privilege would be satisfied by any one.
-	err = d.read.QueryRowContext(ctx, `SELECT pg_is_in_recovery(), files IS NOT NULL, coalesce(has_schema_privilege(current_schema(), 'CREATE'), false),
-		coalesce(has_table_privilege(files, 'INSERT') AND has_table_privilege(files, 'UPDATE') AND has_table_privilege(files, 'DELETE'), false)
-		FROM to_regclass('files') AS files`).Scan(&a.Standby, &a.HasTables, &a.MayCreate, &a.MayChange)
+	err = d.read.QueryRowContext(ctx, `SELECT pg_is_in_recovery(), to_regclass('files') IS NOT NULL,
+		coalesce(has_schema_privilege(current_schema(), 'CREATE'), false), coalesce(bool_and(has_table_privilege(to_regclass(name), privilege)), false)
+		FROM unnest(string_to_array($1, ',')) AS name, unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']) AS privilege`,
+		strings.Join(slices.Sorted(maps.Keys(tablesByName)), ",")).Scan(&a.Standby, &a.HasTables, &a.MayCreate, &a.MayChange)
 	return a, err
 }
