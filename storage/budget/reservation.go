@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // Whoever accepts a request opens a Reservation and puts it into the request's context. Whatever allocates for the query lets it
@@ -342,7 +343,7 @@ func (r *Reservation) wait(ctx context.Context, w *waiter) error {
 	case w.granted || w.err != nil: // At the same time.
 		return w.err
 	case ctx.Err() != nil && r.maxWait == untilDeadline:
-		b.dequeue(w, b.refusal(reasonTimeout, ctx.Err()))
+		b.dequeue(w, b.refusal(reasonTimeout, status.WaitEnded(ctx, "query memory (query.memory)")))
 	case ctx.Err() != nil: // No query need fail: a read for another node is cancelled as soon as another replica responds.
 		b.dequeue(w, ctx.Err())
 	default:

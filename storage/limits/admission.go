@@ -245,7 +245,7 @@ func (q *Query) End(err error) {
 		}
 		q.recordUsage(samplesPerQuery, q.samples.Load())
 		q.recordUsage(seriesPerQuery, q.series.Load())
-		if q.outage.Load() == nil {
+		if endedInQueue := q.attemptBegan.IsZero(); q.outage.Load() == nil && !endedInQueue {
 			q.recordUsage(timePerQuery, int64(time.Since(q.attemptBegan)))
 		}
 		q.release()

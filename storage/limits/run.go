@@ -24,7 +24,7 @@ func (q *Query) Run(attempt func(context.Context) error) error {
 		forget()
 		q.stopTimer()
 		q.outage.Store(nil)
-		q.restarted = true
+		q.restarted, q.attemptBegan = true, time.Time{}
 		if err := q.requeue(q.untimed); err != nil {
 			return err
 		}
@@ -32,7 +32,7 @@ func (q *Query) Run(attempt func(context.Context) error) error {
 	}
 }
 
-// startAttempt starts the tenant's time limit, towards which the time in the queue does not count.
+// startAttempt starts the tenant's time limit, so the wait between two attempts does not count towards it.
 func (q *Query) startAttempt() {
 	q.attempt, q.attemptBegan, q.stopTimer = series.NewReadScope(q.untimed), time.Now(), func() {}
 	if q.limits.TimePerQuery > 0 {
