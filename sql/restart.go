@@ -44,8 +44,6 @@ func (q *query) takeWorker(ctx context.Context) (err error) {
 	if q.session != nil {
 		return nil
 	}
-	if q.session, err = q.engine.opts.Pool.Take(ctx, q.tenant); err != nil {
-		return fmt.Errorf("wait for an SQL process: %w", err)
-	}
-	return nil
+	q.session, err = q.engine.opts.Pool.Take(ctx, q.tenant)
+	return err
 }

@@ -47,9 +47,6 @@ func (r *response[T]) receive(part []byte, decode decodeFunc[T]) (err error) {
 // reserve adds to the query's memory. The memory is returned if the response turns out to be incomplete.
 func (r *response[T]) reserve(ctx context.Context, bytes int64) error {
 	memory := budget.ReservationOf(ctx)
-	if memory == nil {
-		return nil
-	}
 	stalled := time.AfterFunc(maxMemoryWait, func() { memory.Yield(budget.ErrBusy) })
 	defer stalled.Stop()
 	if err := memory.Grow(ctx, bytes); err != nil {
