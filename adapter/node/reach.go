@@ -130,6 +130,8 @@ func checkOwnership(ctx context.Context, cfg config.Config, out io.Writer) error
 	}
 	var line string
 	switch {
+	case claim == "" && cfg.Catalog.Embedded():
+		line = "NOTE: no catalog has claimed the bucket, which is right only for a new store. The SQLite catalog was not compared with it"
 	case claim == "" && identity == "":
 		line = "owner: no catalog has claimed the bucket"
 	case claim == "":
