@@ -172,7 +172,14 @@ func (b *Budget) stop(r *Reservation, err error) {
 // dispatch serves the queue in order. It passes a waiter only if that depends on memory that it may not take back, or may not
 // start yet. Queries that have started can still grow behind it, because it can displace them later.
 func (b *Budget) dispatch() {
+	if len(b.queue) == 0 {
+		b.scheduleRecheck()
+		return
+	}
 	room := int64(math.MaxInt64) // For readers that start.
+	holderWaits := slices.ContainsFunc(b.holders, func(h *Reservation) bool { return h.waiting > 0 })
+	// Most of a long queue is readers that may not start, and it is looked at whenever memory is released.
+	onlyStartsLeft := func(first *waiter) bool { return first.turn == 0 && !holderWaits }
 	for next := 0; next < len(b.queue); {
 		w := b.queue[next]
 		needs := w.needs()
@@ -182,6 +189,8 @@ func (b *Budget) dispatch() {
 		case needs > b.large.size: // Another of its goroutines has grown meanwhile.
 			b.stop(w.Reservation, b.tooLarge(needs))
 			next = 0
+		case startsReader && room <= 0 && onlyStartsLeft(w):
+			next = len(b.queue)
 		case startsReader && next > 0 && (!fits || needs > room):
 			if room > 0 {
 				room = min(room, b.roomBehind(w))

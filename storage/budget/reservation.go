@@ -271,10 +271,13 @@ func (b *Budget) stopForFullHeap(r *Reservation) {
 
 // isFreeFor reports whether a query can have so many bytes of the large lane without entering the queue.
 func (b *Budget) isFreeFor(r *Reservation, needs int64) bool {
-	if len(b.queue) > 0 || r.missing(needs) > b.large.free() {
+	switch {
+	case r.missing(needs) > b.large.free():
 		return false
+	case r.isLarge():
+		return len(b.queue) == 0 || compare(r, b.queue[0].Reservation) < 0
 	}
-	return r.isLarge() || b.paceAllows(r, needs)
+	return len(b.queue) == 0 && b.paceAllows(r, needs)
 }
 
 func (r *Reservation) firstLane() *lane {
