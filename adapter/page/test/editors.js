@@ -15,12 +15,13 @@ async function pressInList(page, name, key) {
 }
 
 visit('Enter runs what is on screen, and accepts only a completion that was chosen', 'query', async (page) => {
-  await fill(editor(page), 'sum(memory_used_bytes)');
+  const typed = 'sum(memory_used_bytes) or memory_used'; // Its last word has a completion.
+  await fill(editor(page), typed);
   await completions(page).waitFor();
   const sent = record(page, /query_range.*start=(\d+)&end=(?!\1)/);
   await holdKey(page, 'Enter');
   await graph(page, 1).waitFor();
-  assert.equal(await textOf(editor(page)), 'sum(memory_used_bytes)');
+  assert.equal(await textOf(editor(page)), typed);
   assert.equal(sent.length, 1, sent.join('\n'));
 
   await fill(editor(page), 'sensor_cels');
@@ -30,7 +31,7 @@ visit('Enter runs what is on screen, and accepts only a completion that was chos
   await pressInList(page, 'memory_used_bytes', 'ArrowDown');
   await page.keyboard.press('Enter');
   assert.equal(await textOf(editor(page)), 'memory_used_bytes');
-  assert.equal(new URL(page.url()).searchParams.get('g0.expr'), 'sum(memory_used_bytes)');
+  assert.equal(new URL(page.url()).searchParams.get('g0.expr'), typed);
 
   await nav(page, 'SQL').click();
   await page.getByRole('heading', { name: 'SQL' }).waitFor();
