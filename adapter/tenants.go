@@ -325,13 +325,21 @@ func (c *tenantCommands) listTokens(ctx context.Context, out io.Writer) error {
 		if !t.Operator {
 			of = joined(t.Tenants)
 		}
-		fmt.Fprintf(w, "%s\t%q\t%s\t%s\t%s\t%s\t%s", t.ID, t.Name, of, joined(t.Permissions), date(t.Created), date(t.Expires), cmp.Or(strings.Join(t.Selectors, " or "), "-"))
+		fmt.Fprintf(w, "%s\t%q\t%s\t%s\t%s\t%s\t%s", t.ID, t.Name, of, joined(t.Permissions), date(t.Created), expiry(t.Expires, time.Now()), cmp.Or(strings.Join(t.Selectors, " or "), "-"))
 		if hasCreators {
 			fmt.Fprintf(w, "\t%q", t.CreatedBy)
 		}
 		fmt.Fprintln(w)
 	}
 	return w.Flush()
+}
+
+// expiry is the EXPIRES column. It has no space, so that scripts can split a row.
+func expiry(seconds int64, now time.Time) string {
+	if seconds != 0 && seconds <= now.Unix() {
+		return date(seconds) + "(expired)"
+	}
+	return date(seconds)
 }
 
 func joined[T ~string](list []T) string {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"herringbone/adapter/config"
 )
@@ -112,6 +113,15 @@ func TestModeChangeWarns(t *testing.T) {
 	}{{"off", false}, {"header", false}, {"token", false}, {"header", true}, {"off", true}, {"token", false}, {"off", true}} {
 		if out, code := runAdapter("tenant", "mode", step.mode, "--data.dir="+dir); code != 0 || strings.Contains(out, "Warning:") != step.warns {
 			t.Errorf("step %d: exit code %d, output %s", i, code, out)
+		}
+	}
+}
+
+func TestTokenListMarksExpiredTokens(t *testing.T) {
+	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
+	for seconds, want := range map[int64]string{0: "-", now.Unix() + 1: "2026-03-01", now.Unix(): "2026-03-01(expired)"} {
+		if got := expiry(seconds, now); got != want {
+			t.Errorf("expiry at %d: got %q, want %q", seconds, got, want)
 		}
 	}
 }

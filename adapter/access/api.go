@@ -672,7 +672,7 @@ func (a *API) confirmToken(ctx context.Context, creator *identity, t *Token, bef
 	if err := k.stillAllows(creator, Requirement{OfAll: true}); err != nil {
 		return err
 	}
-	own, err := k.currentToken(creator.token)
+	own, err := k.currentToken(creator.token, Requirement{Right: Admin})
 	if err != nil {
 		return err
 	}

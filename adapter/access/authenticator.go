@@ -107,14 +107,13 @@ type Authenticator struct {
 	// StoreInDoubt, if not nil, says why the store may be an empty replacement for a lost one, or returns "". Clients without
 	// a valid token see the text.
 	StoreInDoubt func() string
-	// TrustedTime, if not nil, returns the time, or the last recorded one while a jump of the clock is not confirmed.
-	TrustedTime func() time.Time
 
 	store          atomic.Pointer[Store] // nil until Connect.
 	snapshot       atomic.Pointer[snapshot]
 	mode           atomic.Pointer[modeState] // nil: Configured.
 	reading        sync.Mutex                // Held throughout Read.
 	running        inFlight
+	tokenUse       tokenUse
 	warnUnrecorded sync.Once
 	reported       atomic.Pointer[report]    // The last successful Report, or nil.
 	started        time.Time                 // When Connect was called.
@@ -482,7 +481,7 @@ func (g *Authenticator) identifyByHeader(r *http.Request, need Requirement, name
 		return &identity{operator: true, all: true, permissions: AllPermissions}, nil
 	}
 	t, err := g.authenticate(r, need)
-	if errors.Is(err, errCatalogUnavailable) {
+	if errors.Is(err, errCatalogUnavailable) || errors.Is(err, errTokenExpired) {
 		return nil, err
 	}
 	if err != nil || !t.Operator {
@@ -541,21 +540,13 @@ func (g *Authenticator) authenticate(r *http.Request, need Requirement) (*Token,
 		}
 		t = find(g.snapshot.Load().tokens, text)
 	}
-	switch {
-	case t == nil:
+	if t == nil {
 		return nil, errRevoked
-	case t.expired(now):
-		return nil, g.denyExpired(t, need)
+	}
+	if err := g.checkExpiry(t, need, now); err != nil {
+		return nil, err
 	}
 	return t, nil
-}
-
-// denyExpired returns 401, unless a write's token has expired only by a clock that may have jumped. Its client then keeps the samples.
-func (g *Authenticator) denyExpired(t *Token, need Requirement) error {
-	if need.Right == Write && g.TrustedTime != nil && !t.expired(g.TrustedTime()) {
-		return fmt.Errorf("token %q has expired, unless this node's clock is wrong; correct the clock, or %w", t.Name, errRenewToken)
-	}
-	return httpErrorf(http.StatusUnauthorized, "token %q has expired", t.Name)
 }
 
 // Guard lets requests pass that have what a route needs. It panics if need is none.
@@ -633,6 +624,9 @@ func (g *Authenticator) reject(w http.ResponseWriter, r *http.Request, need Requ
 		case errors.Is(err, errTenantsDisabled):
 			w.Header().Set(status.MisconfiguredHeader, "true")
 			g.retriedWrites.log(g.log(), r, "rejected a write because it names a tenant; most clients retry", own.status, err)
+		case errors.Is(err, errTokenExpired):
+			w.Header().Set(status.MisconfiguredHeader, "true")
+			g.retriedWrites.log(g.log(), r, "rejected a write because its token has expired; most clients retry", own.status, err)
 		case isRetriedWrite(err):
 			g.retriedWrites.log(g.log(), r, "rejected a write because its token is not valid at present; most clients retry", own.status, err)
 		}

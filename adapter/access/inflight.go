@@ -158,7 +158,7 @@ func (k *snapshot) deleting(requested series.TenantSet) bool {
 }
 
 // currentToken returns a request's token as it is now, or an error if the request must end. admitted may be nil.
-func (k *snapshot) currentToken(admitted *Token) (*Token, error) {
+func (k *snapshot) currentToken(admitted *Token, need Requirement) (*Token, error) {
 	if admitted == nil {
 		return nil, nil
 	}
@@ -170,7 +170,7 @@ func (k *snapshot) currentToken(admitted *Token) (*Token, error) {
 	case token == nil:
 		return nil, errRevoked
 	case token.expired(time.Now()):
-		return nil, httpErrorf(http.StatusUnauthorized, "token %q has expired", token.Name)
+		return nil, token.expiredError(need)
 	case !slices.Equal(token.Selectors, admitted.Selectors):
 		return nil, errAccessChanged
 	}
@@ -190,7 +190,7 @@ func (k *snapshot) stillAllows(i *identity, need Requirement) error {
 			return err
 		}
 	}
-	token, err := k.currentToken(i.token)
+	token, err := k.currentToken(i.token, need)
 	if err != nil {
 		return err
 	}

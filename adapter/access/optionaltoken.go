@@ -53,7 +53,7 @@ func (g *Authenticator) limitByToken(r *http.Request, need Requirement, granted 
 }
 
 func retryIfWrite(need Requirement, denial error) error {
-	if need.Right != Write || errors.Is(denial, errCatalogUnavailable) {
+	if need.Right != Write || errors.Is(denial, errCatalogUnavailable) || errors.Is(denial, errTokenExpired) {
 		return denial
 	}
 	return fmt.Errorf("%w: %s", errTokenForbidsWrite, denial.Error())

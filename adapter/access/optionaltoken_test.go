@@ -1,11 +1,9 @@
 package access
 
 import (
-	"errors"
 	"net/http"
 	"net/http/httptest"
 	"testing"
-	"time"
 
 	"herringbone/adapter/access/accesstest"
 	"herringbone/storage/series"
@@ -68,20 +66,6 @@ func TestTokenLimitsRequestsOutsideTokenMode(t *testing.T) {
 			if got := statusOf(start(t, &Authenticator{ExplicitOff: true}, store), writing, "Authorization", otherWriter); got != 200 {
 				t.Errorf("with tenants.mode: off, status %d", got)
 			}
-		}
-	}
-}
-
-func TestWriteIsRetriedIfOnlyADistrustedClockExpiresItsToken(t *testing.T) {
-	token := &Token{Name: "prom", Expires: time.Now().Add(-time.Hour).Unix()}
-	jumped := &Authenticator{TrustedTime: func() time.Time { return time.Now().AddDate(-1, 0, 0) }}
-	steady := &Authenticator{TrustedTime: time.Now}
-	if err := jumped.denyExpired(token, writing); !isRetriedWrite(err) {
-		t.Errorf("write after a jump: %v", err)
-	}
-	for _, err := range []error{jumped.denyExpired(token, Requirement{Right: Read}), steady.denyExpired(token, writing)} {
-		if denial := new(httpError); !errors.As(err, &denial) || isRetriedWrite(err) {
-			t.Errorf("got %v, want 401", err)
 		}
 	}
 }

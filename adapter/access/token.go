@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
@@ -76,8 +75,6 @@ func find(tokens map[string]*Token, text string) *Token {
 	}
 	return known
 }
-
-func (t *Token) expired(now time.Time) bool { return t.Expires != 0 && now.Unix() >= t.Expires }
 
 func (t *Token) covers(name series.Tenant) bool {
 	return t.Operator || slices.Contains(t.Tenants, name)

@@ -227,6 +227,8 @@ func (h *handbook) checkRules(t *testing.T) {
 	names = append(names, "herringbone_oidc_provider_up")
 	// This exists only for a declared token. TestTokensAndRulesFromVolume in adapter checks it.
 	names = append(names, "herringbone_token_file_usable")
+	// Only a token that expires and is in use has this series.
+	names = append(names, "herringbone_token_expiry_timestamp_seconds")
 	// These exist only with a retention period and a full size limit, or with forwarding, so the generated reference has to vouch for them.
 	reference, err := os.ReadFile("../../docs/reference/metrics.md")
 	if err != nil {

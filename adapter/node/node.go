@@ -117,12 +117,10 @@ type node struct {
 	forward   *forward.Forwarder   // nil until it is open.
 	pipeline  *pipeline.Pipeline   // nil until the store is open, and without the ingest role.
 	admission *retention.Admission // Likewise.
-
-	openAdmission atomic.Pointer[retention.Admission] // admission, for requests that arrive during the start.
-	write         *remote.Handler                     // nil until the services are open, and without the ingest role.
-	self          *telemetry.Monitor                  // nil when switched off or not open.
-	limits        *limits.Limiter                     // What tenants may do; nil until the store is open.
-	usage         *storage.Usage                      // What they use, likewise.
+	write     *remote.Handler      // nil until the services are open, and without the ingest role.
+	self      *telemetry.Monitor   // nil when switched off or not open.
+	limits    *limits.Limiter      // What tenants may do; nil until the store is open.
+	usage     *storage.Usage       // What they use, likewise.
 	// accessVersion is the gate's version from before the tenants' settings were first applied; -1 if the catalog was unavailable.
 	accessVersion int64
 	openedMode    access.Mode // The mode for which the query handler was made. Guarded by reloader.mu once the node is open.
@@ -214,7 +212,7 @@ func newNode(o Options, cfg config.Config, log *slog.Logger, level *slog.LevelVa
 	gate.Issuers = access.NewIssuers(n.registry, log)
 	gate.Declared = access.NewDeclaredTokens(n.registry, log)
 	n.backupClaim.Location, gate.StoreInDoubt = cfg.Backup.To, n.storeInDoubt
-	gate.TrustedTime = n.trustedTime
+	n.registry.MustRegister(gate)
 	n.askedFor.Meter, gate.Forget = &n.meter, n.forgetTenant
 	return n
 }

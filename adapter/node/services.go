@@ -94,7 +94,6 @@ func (n *node) openPipeline(ctx context.Context, store series.Sink) (err error) 
 	}
 	compaction.Catalog = n.dir.Catalog
 	n.admission = retention.NewAdmission(compaction.RetentionOptions())
-	n.openAdmission.Store(n.admission)
 	n.admission.Refresh(ctx)
 	n.pipeline = pipeline.New(pipeline.Options{
 		Store: store, Limits: n.limits, Meter: &n.meter, Elect: n.dir.Catalog.Elect, CheckSpace: n.checkSpace, Forward: n.stored,
@@ -433,12 +432,4 @@ func (l *life) serveProbe(w http.ResponseWriter, req *http.Request, p probe) {
 	r.Waits = err.Error()
 	w.Header().Set("Retry-After", retryAfter)
 	envelope.Write(w, http.StatusServiceUnavailable, r)
-}
-
-// trustedTime implements access.Authenticator.TrustedTime. Until the recorded time has been read, no time is known to have passed.
-func (n *node) trustedTime() time.Time {
-	if a := n.openAdmission.Load(); a != nil && a.CheckClockRead() == nil {
-		return a.TrustedTime()
-	}
-	return time.Time{}
 }

@@ -44,11 +44,12 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of write requests to {{ $labels.instance }} are failing with 5xx."
           runbook: docs/runbook.md#herringbonewritesfail
-      # Clients do not retry after 401 or 403, so their samples are lost. With an expired OpenID Connect token, they
-      # retry until their buffer is full.
+      # Clients do not retry after 401 or 403, so their samples are lost. With an expired token, they retry
+      # until their buffer is full.
       - alert: HerringboneWritesUnauthorized
         expr: |
           sum by (namespace, job, instance) (rate(herringbone_http_requests_total{handler=~"write|otlp|influx|import",code=~"401|403"}[5m])) > 0
+          or sum by (namespace, job, instance) (rate(herringbone_token_expired_writes_total[5m])) > 0
           or sum by (namespace, job, instance) (rate(herringbone_oidc_expired_writes_total[5m])) > 0
           or sum by (namespace, job, instance) (rate(herringbone_oidc_retryable_writes_total[5m])) > 0
         for: 10m
@@ -56,6 +57,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is rejecting writes from clients that are not authorized."
           runbook: docs/runbook.md#herringbonewritesunauthorized
+      # A node reports only the tokens that are in use and were issued for over a month.
+      - alert: HerringboneTokenExpires
+        expr: max by (namespace, job, token, token_id) (herringbone_token_expiry_timestamp_seconds) < time() + 14 * 86400
+        labels: { severity: ticket }
+        annotations:
+          summary: "The token {{ $labels.token }} is in use, but is valid only until {{ $value | humanizeTimestamp }}."
+          runbook: docs/runbook.md#herringbonetokenexpires
       # HerringboneWritesFail does not count requests that fail during authentication.
       - alert: HerringboneIdentityProviderUnavailable
         expr: herringbone_oidc_provider_up == 0

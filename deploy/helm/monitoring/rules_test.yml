@@ -11,6 +11,7 @@ tests:
       - { series: 'up{job="herringbone",instance="a:9201"}', values: '1x600' }
       - { series: 'herringbone_ready{job="herringbone",instance="a:9201"}', values: '0x10 1x590' }
       - { series: 'herringbone_token_file_usable{job="herringbone",instance="a:9201",token="prometheus"}', values: '1x100 0x2 1x498' }
+      - { series: 'herringbone_token_expiry_timestamp_seconds{job="herringbone",instance="a:9201",token="edge",token_id="ABCDEFGH23"}', values: '7776000x600' }
       - { series: 'herringbone_oidc_provider_up{job="herringbone",instance="a:9201",issuer="https://login.example.com"}', values: '1x100 0x5 1x495' }
       - { series: 'herringbone_remote_write_requests_total{job="herringbone",instance="a:9201",code="204"}', values: '0+100x600' }
       - { series: 'herringbone_tenant_limit_refused_total{job="herringbone",instance="a:9201",tenant="b",limit="samples_per_second"}', values: '0x100 1x10 3x490' }
@@ -57,6 +58,7 @@ tests:
       - { alertname: HerringboneWritesUnauthorized, eval_time: 9h }
       - { alertname: HerringboneIdentityProviderUnavailable, eval_time: 1h45m }
       - { alertname: HerringboneIdentityProviderUnavailable, eval_time: 9h }
+      - { alertname: HerringboneTokenExpires, eval_time: 9h }
       - { alertname: HerringboneTokenFileUnusable, eval_time: 1h43m }
       - { alertname: HerringboneTokenFileUnusable, eval_time: 9h }
       - { alertname: HerringboneSamplesRejected, eval_time: 1h50m }
@@ -167,6 +169,7 @@ tests:
       - { series: 'herringbone_http_requests_total{job="herringbone",instance="a:9201",handler="write",code="401"}', values: '0+10x60' }
       - { series: 'herringbone_oidc_expired_writes_total{job="herringbone",instance="b:9201"}', values: '0+10x60' }
       - { series: 'herringbone_oidc_retryable_writes_total{job="herringbone",instance="c:9201",reason="unknown_key"}', values: '0+10x60' }
+      - { series: 'herringbone_token_expired_writes_total{job="herringbone",instance="d:9201"}', values: '0+10x60' }
     alert_rule_test:
       - { alertname: HerringboneWritesUnauthorized, eval_time: 9m }
       - alertname: HerringboneWritesUnauthorized
@@ -184,6 +187,26 @@ tests:
             exp_annotations:
               summary: "c:9201 is rejecting writes from clients that are not authorized."
               runbook: docs/runbook.md#herringbonewritesunauthorized
+          - exp_labels: { severity: ticket, job: herringbone, instance: "d:9201" }
+            exp_annotations:
+              summary: "d:9201 is rejecting writes from clients that are not authorized."
+              runbook: docs/runbook.md#herringbonewritesunauthorized
+
+  # The token expires after two weeks and 30 minutes. Two nodes report it, and raise one alert.
+  - name: HerringboneTokenExpires
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_token_expiry_timestamp_seconds{job="herringbone",instance="a:9201",token="edge",token_id="ABCDEFGH23"}', values: '1211400x60' }
+      - { series: 'herringbone_token_expiry_timestamp_seconds{job="herringbone",instance="b:9201",token="edge",token_id="ABCDEFGH23"}', values: '1211400x60' }
+    alert_rule_test:
+      - { alertname: HerringboneTokenExpires, eval_time: 29m }
+      - alertname: HerringboneTokenExpires
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: herringbone, token: edge, token_id: ABCDEFGH23 }
+            exp_annotations:
+              summary: "The token edge is in use, but is valid only until 1970-01-15 00:30:00 +0000 UTC."
+              runbook: docs/runbook.md#herringbonetokenexpires
 
   - name: HerringboneIdentityProviderUnavailable
     interval: 1m
