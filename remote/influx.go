@@ -73,7 +73,8 @@ type influxDecoder struct {
 
 	stringReason series.Reason // For string fields. A write that has numbers too tolerates them, but an import reports them.
 
-	slots *slots // nil in an import, which always searches for conflicts.
+	slots     *slots  // nil in an import, which always searches for conflicts.
+	fractions []int32 // With slots, the fraction of each sample of the batch.
 
 	oneUnit bool          // All guessed units must be the same, as in a file.
 	guessed time.Duration // The first of them.
@@ -86,6 +87,8 @@ type influxDecoder struct {
 	fields  []influxField
 	strings int // String fields, which cannot be stored.
 	example []byte
+
+	fraction int32 // The nanoseconds that truncation to milliseconds removes from the timestamp.
 }
 
 type influxField struct {
@@ -117,11 +120,19 @@ func (h *handler) decodeInflux(r *http.Request, req *request, l *lease) error {
 		return err
 	}
 	h.databases.add(l.tenant, d.database)
-	// InfluxDB keeps points that are less than a millisecond apart, so the client has to learn that they collide here.
+	return d.rejectCollisions()
+}
+
+// rejectCollisions reports the points that only truncation gives the same timestamp, because InfluxDB would keep them all.
+// A point with exactly the timestamp of an earlier one overwrites it, as in InfluxDB.
+func (d *influxDecoder) rejectCollisions() error {
+	if !slices.ContainsFunc(d.fractions, func(f int32) bool { return f != d.fractions[0] }) {
+		return nil
+	}
 	if err := d.reserve(slotBytes * int64(len(*d.slots))); err != nil || !d.slots.mayRepeat() {
 		return err
 	}
-	return pipeline.RejectConflicts(&d.batch, &d.setAside, "", d.reserve)
+	return pipeline.RejectConflicts(&d.batch, d.fractions, &d.setAside, d.reserve)
 }
 
 // countSeries returns the number of distinct keys.
@@ -273,7 +284,7 @@ func (d *influxDecoder) readLine(lines *lineprotocol.Decoder) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	d.name, d.nameTag = d.restoreTabs(measurement), false
+	d.name, d.nameTag, d.fraction = d.restoreTabs(measurement), false, 0
 	if err := d.readTags(lines); err != nil {
 		return 0, err
 	}
@@ -389,16 +400,17 @@ func (d *influxDecoder) addLine(t int64) error {
 		if err != nil {
 			return err
 		}
-		if d.slots != nil {
-			d.slots.add(line, d.scratch)
-		}
 		d.sample(series.Sample{T: t, V: f.value})
+		if d.slots != nil && len(d.batch.Samples) > len(d.fractions) { // A sample from the future is not added.
+			d.slots.add(line, d.scratch)
+			d.fractions = append(d.fractions, d.fraction)
+		}
 		d.close(append(series.AppendKeyLabel(key, []byte(metricName), d.scratch), d.tags...))
 	}
 	return nil
 }
 
-// timestamp converts a timestamp to milliseconds, rounding down. A unit of 0 is guessed.
+// timestamp converts a timestamp to milliseconds, rounding down, and sets d.fraction. A unit of 0 is guessed.
 func (d *influxDecoder) timestamp(text []byte) (int64, error) {
 	n, err := strconv.ParseInt(string(text), 10, 64)
 	if err != nil {
@@ -420,7 +432,9 @@ func (d *influxDecoder) timestamp(text []byte) (int64, error) {
 	}
 	var ms int64
 	if unit < time.Millisecond {
-		ms = series.FloorDiv(n, int64(time.Millisecond/unit))
+		perMillisecond := int64(time.Millisecond / unit)
+		ms = series.FloorDiv(n, perMillisecond)
+		d.fraction = int32((n - ms*perMillisecond) * int64(unit))
 	} else if ms = n * unit.Milliseconds(); ms/unit.Milliseconds() != n {
 		return 0, fmt.Errorf("timestamp %d in units of %v is out of range; check the precision parameter", n, unit)
 	}

@@ -2,6 +2,7 @@ package remote
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -55,7 +56,7 @@ func TestInfluxClients(t *testing.T) {
 		"tag named db":              {"/write?db=d", "m,db=tag v=1", 204, []string{`{__name__="m_v", db="tag", influx_db="d"} 0 1`}},
 		"tag equal to the database": {"/write?db=d", "m,db=d v=1", 204, []string{`{__name__="m_v", db="d"} 0 1`}},
 		"repeated value":            {"/write", "m v=1\nm v=1", 204, []string{current, current}},
-		"conflict, all or nothing":  {"/write?accept_partial=false", "m v=2\nm v=1\nother v=1", 400, nil},
+		"conflict, all or nothing":  {"/write?accept_partial=false", "m v=2 1\nm v=1 2\nother v=1", 400, nil},
 		"only strings":              {"/write", "m s=\"x\"\nn s=\"y\"", 400, nil},
 		"a line of strings":         {"/write", "m s=\"x\"\nm v=1", 204, []string{current}},
 		"retention policy":          {"/write?db=d&rp=raw", "m v=1", 204, []string{`{__name__="m_v", db="d", rp="raw"} 0 1`}},
@@ -91,6 +92,84 @@ func TestInfluxReportsPointsWithinAMillisecond(t *testing.T) {
 		t.Errorf("status %d: %s", w.Code, got)
 	}
 	wantLines(t, store.lines, `{__name__="request_duration", a="1", b="2"} 0 10`, `{__name__="m_v"} 0 1`)
+}
+
+func TestInfluxOverwritesExactDuplicates(t *testing.T) {
+	line := func(value int, nanoseconds int64) string {
+		return fmt.Sprintf("m v=%d %d\n", value, now.UnixMilli()*1e6+nanoseconds)
+	}
+	future := fmt.Sprintf("m v=9 %d\n", now.AddDate(1, 0, 0).UnixNano()+3)
+	for name, c := range map[string]struct {
+		body   string
+		status int
+		values []int // Those that reach the store, where the last one wins.
+	}{
+		"no timestamps":                 {"m v=1\nm v=2", 204, []int{1, 2}},
+		"a whole millisecond":           {line(1, 0) + line(2, 0), 204, []int{1, 2}},
+		"a truncated timestamp":         {line(1, 7) + line(2, 7), 204, []int{1, 2}},
+		"overwritten, then repeated":    {line(1, 7) + line(2, 7) + line(2, 8), 204, []int{1, 2, 2}},
+		"a collision between the two":   {line(1, 7) + line(5, 8) + line(2, 7), 400, []int{1, 2}},
+		"no timestamp after a fraction": {line(1, 7) + "m v=2", 400, []int{2}},
+		"after a rejected sample":       {future + line(1, 7) + line(2, 7) + line(2, 8), 400, []int{1, 2, 2}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			store := &sampleLog{}
+			if w := sendTo(testHandler(t, testOptions(store)), "/write", "", "", []byte(c.body)); w.Code != c.status {
+				t.Errorf("status %d: %s", w.Code, w.Body)
+			}
+			var want []string
+			for _, v := range c.values {
+				want = append(want, fmt.Sprint(`{__name__="m_v"} 0 `, v))
+			}
+			wantLines(t, store.lines, want...)
+		})
+	}
+}
+
+func TestInfluxErrorsAreFinalUnlessARetryCanSucceed(t *testing.T) {
+	o := testOptions(&sampleLog{})
+	o.MaxBodyBytes = 100
+	h := testHandler(t, o)
+	middleware := func(status int) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "the cause", status) })
+	}
+	for name, c := range map[string]struct {
+		handler             http.Handler
+		query, coding, body string
+		status              int
+		isFinal             bool
+	}{
+		"a partial write":     {h, "", "", "m v=1\nbroken", 400, true},
+		"only strings":        {h, "", "", `m s="x"`, 400, true},
+		"a bad parameter":     {h, "?precision=weeks", "", "m v=1", 400, true},
+		"a bad extra label":   {h, "?extra_label=a", "", "m v=1", 400, true},
+		"bad gzip":            {h, "", "gzip", "m v=1", 400, true},
+		"an unknown encoding": {h, "", "br", "m v=1", 415, true},
+		"too large":           {h, "", "", strings.Repeat("m v=1\n", 100), 413, true},
+		"middleware":          {middleware(400), "", "", "", 400, true},
+		"no token":            {middleware(401), "", "", "", 401, false},
+		"no permission":       {middleware(403), "", "", "", 403, false},
+		"a rate limit":        {middleware(429), "", "", "", 429, false},
+		"not ready":           {middleware(503), "", "", "", 503, false},
+	} {
+		for _, path := range influxPaths {
+			w := sendTo(WithInfluxErrors(c.handler), path+c.query, "", c.coding, []byte(c.body))
+			var got struct{ Error string }
+			err := json.Unmarshal(w.Body.Bytes(), &got)
+			if n := strings.Count(got.Error, "unable to parse"); err != nil || w.Code != c.status || got.Error == "" || n > 1 || (n == 1) != c.isFinal {
+				t.Errorf("%s, %s: status %d, %v: %s", name, path, w.Code, err, w.Body)
+			}
+		}
+	}
+}
+
+func TestInfluxErrorInMessagePack(t *testing.T) {
+	r, w := httptest.NewRequest(http.MethodPost, "/write", nil), httptest.NewRecorder()
+	r.Header.Set("Accept", "application/x-msgpack")
+	sendInfluxError(w, r, refuse(http.StatusTooManyRequests, "slow"))
+	if got := w.Body.String(); got != "\x81\xa5error\xdb\x00\x00\x00\x04slow" || w.Header().Get("Content-Type") != "application/x-msgpack" {
+		t.Errorf("%q, %v", got, w.Header())
+	}
 }
 
 func TestInfluxShortFields(t *testing.T) {

@@ -1,7 +1,6 @@
 package remote
 
 import (
-	"cmp"
 	"encoding/json"
 	"maps"
 	"net/http"
@@ -10,11 +9,13 @@ import (
 	"strings"
 	"sync"
 
-	"herringbone/remote/pipeline"
 	"herringbone/storage/series"
 )
 
 // This file has the responses that InfluxDB clients expect, and the endpoints that they call before they write.
+
+// influxPaths are the write endpoints of InfluxDB 1, 2 and 3.
+var influxPaths = []string{"/write", "/api/v2/write", influxV3Path}
 
 // InfluxQueryPath is where InfluxDB 1 clients send InfluxQL statements.
 const InfluxQueryPath = "/query"
@@ -27,15 +28,6 @@ func setInfluxHeaders(w http.ResponseWriter) {
 	w.Header().Set("X-Influxdb-Build", "Herringbone")
 }
 
-// influxError has the error fields of all three InfluxDB APIs.
-type influxError struct {
-	Code    string `json:"code"`
-	Message string `json:"message"`
-	Error   string `json:"error"`
-}
-
-var influxCodes = map[int]string{401: "unauthorized", 404: "not found", 413: "request too large", 429: "too many requests", 500: "internal error", 503: "unavailable"}
-
 func (h *handler) respondInflux(w http.ResponseWriter, r *http.Request, req *request, err error) int {
 	if err == nil {
 		err = influxRejection(req.written)
@@ -45,7 +37,7 @@ func (h *handler) respondInflux(w http.ResponseWriter, r *http.Request, req *req
 		w.WriteHeader(http.StatusNoContent)
 		return http.StatusNoContent
 	}
-	status := sendInfluxError(w, err)
+	status := sendInfluxError(w, r, err)
 	h.log(r.Context(), status, err)
 	return status
 }
@@ -60,17 +52,6 @@ func influxRejection(w series.Written) error {
 	return rejectionError(w)
 }
 
-func sendInfluxError(w http.ResponseWriter, err error) int {
-	status, retryAfter := statusOf(err)
-	if retryAfter != "" {
-		w.Header().Set("Retry-After", retryAfter)
-	}
-	body, encodeErr := json.Marshal(influxError{Code: cmp.Or(influxCodes[status], "invalid"), Message: err.Error(), Error: err.Error()})
-	w.Header().Set("X-Influxdb-Error", pipeline.OneLine(err.Error()))
-	send(w, jsonType, status, body, encodeErr)
-	return status
-}
-
 var createDatabase = regexp.MustCompile(`(?i)^CREATE\s+DATABASE\s+(?:IF\s+NOT\s+EXISTS\s+)?(?:"((?:[^"\\]|\\.)+)"|([^\s;]+))`)
 
 // serveInfluxQuery supports SHOW DATABASES, and accepts CREATE statements although nothing needs to be created.
@@ -78,7 +59,7 @@ func (h *handler) serveInfluxQuery(w http.ResponseWriter, r *http.Request) {
 	setInfluxHeaders(w)
 	tenant, err := h.tenant(r)
 	if err != nil {
-		sendInfluxError(w, err)
+		sendInfluxError(w, r, err)
 		return
 	}
 	r.Body = http.MaxBytesReader(w, r.Body, 64<<10)
@@ -107,7 +88,7 @@ func (h *handler) serveInfluxQuery(w http.ResponseWriter, r *http.Request) {
 		}
 		result["series"] = []any{map[string]any{"name": "databases", "columns": []string{"name"}, "values": rows}}
 	default:
-		sendInfluxError(w, refuse(http.StatusBadRequest, "InfluxQL is not supported; query with PromQL (/api/v1/query) or SQL (/api/v1/sql)"))
+		sendInfluxError(w, r, refuse(http.StatusBadRequest, "InfluxQL is not supported; query with PromQL (/api/v1/query) or SQL (/api/v1/sql)"))
 		return
 	}
 	body, err := json.Marshal(map[string]any{"results": []any{result}})

@@ -26,8 +26,8 @@ func (s *slots) add(line uint64, metric []byte) {
 	*s = append(*s, line+maphash.Bytes(slotSeed, metric))
 }
 
-// slotBytes bounds the memory of a sample in slots and in the table of mayRepeat.
-const slotBytes = 48
+// slotBytes bounds the memory of a sample in slots and in the table of mayRepeat, with its fraction.
+const slotBytes = 56
 
 // mayRepeat reports whether two hashes may be equal. A Go map would cost as much as decoding the samples.
 func (s slots) mayRepeat() bool {

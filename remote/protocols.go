@@ -40,7 +40,7 @@ var (
 
 var protocols = []*protocol{
 	{name: "otlp", paths: []string{otlpPath, "/v1/metrics"}, decode: (*handler).decodeOTLP, respond: (*handler).respondOTLP},
-	{name: "influx", paths: []string{"/write", "/api/v2/write", influxV3Path}, decode: (*handler).decodeInflux, respond: (*handler).respondInflux},
+	{name: "influx", paths: influxPaths, decode: (*handler).decodeInflux, respond: (*handler).respondInflux},
 	importProtocol("json", "/api/v1/import", pipeline.OverlapUnround, newJSONLines),
 	importProtocol("text", "/api/v1/import/prometheus", pipeline.OverlapCount, newTextLines),
 	importProtocol("csv", "/api/v1/import/csv", pipeline.OverlapIgnore, newCSVLines),

@@ -260,7 +260,7 @@ func (s *stream) storePiece(ctx context.Context, last bool) error {
 	s.h.resetDecoder(ctx, s.req, s.lease, b)
 	withoutBatch, lines := s.lease.bytes, bytes.Count(piece, []byte("\n"))
 	d.spill = func() error {
-		if err := pipeline.RejectConflicts(&d.batch, &d.setAside, pipeline.ImportHint, d.reserve); err != nil {
+		if err := pipeline.RejectConflicts(&d.batch, nil, &d.setAside, d.reserve); err != nil {
 			return err
 		}
 		s.replaced.Observe(&d.batch)

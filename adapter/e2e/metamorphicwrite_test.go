@@ -43,7 +43,6 @@ type writeFormat struct {
 	encode                  func([]sent) ([]byte, error)
 	remoteWrite             bool // Only remote write carries histograms, staleness markers and every NaN.
 	imported                bool
-	reportsConflicts        bool // Of two values for one series and timestamp as sent, the earlier one is rejected.
 }
 
 var writeFormats = []writeFormat{
@@ -51,7 +50,7 @@ var writeFormats = []writeFormat{
 	{name: "remote write 1.0", path: "/api/v1/write", contentType: "application/x-protobuf", encode: encodeOne, remoteWrite: true},
 	{name: "import tsdb", path: "/api/v1/write", contentType: "application/x-protobuf;proto=" + protocolTwo.message, encode: encodeTwo, remoteWrite: true, imported: true},
 	{name: "OTLP", path: "/v1/metrics", contentType: "application/x-protobuf", encode: encodeGauges},
-	{name: "line protocol", path: "/api/v2/write?precision=ms", encode: encodeLines(influxLine), reportsConflicts: true},
+	{name: "line protocol", path: "/api/v2/write?precision=ms", encode: encodeLines(influxLine)},
 	{name: "JSON lines", path: "/api/v1/import", encode: encodeLines(jsonLine), imported: true},
 	{name: "text", path: "/api/v1/import/prometheus", encode: encodeLines(textLine), imported: true},
 	{name: "CSV", path: "/api/v1/import/csv?format=" + csvFormat(), encode: encodeLines(csvLine), imported: true},
@@ -190,12 +189,6 @@ func (h *history) elect() {
 // predict applies a request to the model, and returns how many samples have each outcome.
 func (h *history) predict(f writeFormat, list []sent) map[string]int {
 	outcomes, seen := map[string]int{}, map[string]bool{}
-	lastSent := map[string]uint64{}
-	for _, s := range list {
-		for _, p := range s.points {
-			lastSent[fmt.Sprint(s.labels, p.t)] = p.bits
-		}
-	}
 	for _, s := range list {
 		b, standby := labels.NewBuilder(s.labels).Del("pod"), false
 		if !f.imported {
@@ -209,8 +202,6 @@ func (h *history) predict(f writeFormat, list []sent) map[string]int {
 			switch {
 			case p.t > time.Now().UnixMilli():
 				outcome = "too_far_in_future"
-			case f.reportsConflicts && p.bits != lastSent[fmt.Sprint(s.labels, p.t)]:
-				outcome = "untranslated"
 			case standby:
 				outcome = "deduplicated"
 			case metric == "noise":
@@ -265,7 +256,7 @@ func (h *history) write(f writeFormat, list []sent) {
 		h.outcomes[outcome] += n
 	}
 	acknowledged := want["stored"] + want["overwritten"] + want["deduplicated"] + want["dropped"]
-	rejected := want["too_far_in_future"] + want["older_than_retention"] + want["limit"] + want["untranslated"]
+	rejected := want["too_far_in_future"] + want["older_than_retention"] + want["limit"]
 	status, header, body := h.postWrite(f, list)
 	wantStatus := http.StatusNoContent
 	switch {

@@ -137,7 +137,7 @@ func (r *routes) handler() http.Handler {
 		if strings.HasPrefix(route.pattern, "GET ") { // Request.FormValue would write a large multipart body to a temporary file.
 			route.handler = http.MaxBytesHandler(route.handler, maxForm)
 		}
-		mux.Handle(route.pattern, resolveAlias(remote.WithOTLPErrors(r.auth.Guard(route.need, failFast(route.handler)))))
+		mux.Handle(route.pattern, resolveAlias(remote.WithInfluxErrors(remote.WithOTLPErrors(r.auth.Guard(route.need, failFast(route.handler))))))
 	}
 	return r.instrument(secure(rest.WithErrors(r.reportMisdirected(mux))))
 }

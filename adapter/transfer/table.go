@@ -45,7 +45,7 @@ func (b *tableBatch) Series(key string, samples []series.Sample, histograms []se
 
 // drain passes the valid series of the batch to a function, and empties it.
 func (b *tableBatch) drain(to func(labels.Labels, []series.Sample, []series.Histogram) error) error {
-	if err := pipeline.RejectConflicts(&b.Batch, &b.Written, pipeline.ImportHint, func(int64) error { return nil }); err != nil {
+	if err := pipeline.RejectConflicts(&b.Batch, nil, &b.Written, func(int64) error { return nil }); err != nil {
 		return err
 	}
 	b.replaced.Observe(&b.Batch)

@@ -54,7 +54,7 @@ func hashPair(id uint64, t int64) uint64 {
 func (r *Replacements) track(hash uint64, key []byte, s series.Sample) {
 	if old, known := r.values[hash]; known && math.Float64bits(old) != math.Float64bits(s.V) {
 		if r.found++; r.found == 1 {
-			r.example = describeConflict(key, s.T, old, s.V, ImportHint)
+			r.example = describeConflict(key, s.T, old, s.V, importCause)
 		}
 	}
 	if r.values[hash] = s.V; len(r.values) > maxTrackedValues {
@@ -71,7 +71,7 @@ func (r *Replacements) Report() string {
 	return fmt.Sprintf("a spot check found %s replaced later in the file, and there may be many more (for example %s)", human.Count(r.found, "value"), OneLine(r.example))
 }
 
-func describeConflict(key []byte, t int64, earlier, later float64, hint string) string {
-	return fmt.Sprintf("two values for one timestamp, %v and %v at %s; the last is stored. A label may be missing or replaced%s, or times may differ by less than 1 ms: %s",
-		earlier, later, time.UnixMilli(t).UTC().Format(time.RFC3339Nano), hint, Describe(key))
+func describeConflict(key []byte, t int64, earlier, later float64, cause string) string {
+	return fmt.Sprintf("two values for one timestamp, %v and %v at %s; the last is stored. %s: %s",
+		earlier, later, time.UnixMilli(t).UTC().Format(time.RFC3339Nano), cause, Describe(key))
 }
