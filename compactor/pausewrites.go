@@ -65,6 +65,10 @@ func (c *Compactor) retryWithWritesPaused(ctx context.Context, r round, j plan.J
 			return hasTurnsLeft && c.runsInPause(r, j, o) && r.reserveSpace(o)
 		})
 		if next < 0 {
+			if slices.ContainsFunc(jobs, func(o plan.Job) bool { return c.runsInPause(r, j, o) }) {
+				c.opts.log().Warn("resuming writes to a period whose raw samples could not be dropped during the pause; the drop will be retried",
+					"tenant", j.Tenant, "days", j.Unit.String())
+			}
 			return nil
 		}
 		ran[jobs[next].Partition]++

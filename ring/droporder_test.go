@@ -398,22 +398,52 @@ func checkDropWaitsForItsPartition(t *testing.T, replicas int) {
 	}
 }
 
+// nearSizeLimit writes a day, and returns the options of a compactor whose size limit needs its drop. The bulk of the day
+// makes its file large compared with later flushes.
+func (r *dropRig) nearSizeLimit() (o compactor.Options, bulk []series.Sample) {
+	r.nextDay("m")
+	for i := range int64(40_000) {
+		bulk = append(bulk, series.Sample{T: r.midnight + 1 + 10*i, V: math.Sin(float64(i))})
+	}
+	r.wantStored(bulk...)
+	r.flushAll()
+	var size int64
+	for f := range r.writer.catalog.Snapshot().All() {
+		size += f.Size
+	}
+	o = r.options
+	o.SizeLimits, o.Flush = map[series.Tenant]int64{series.DefaultTenant: size * 100 / 82}, r.writer.store.FlushAll
+	return o, bulk
+}
+
+func TestPauseThatEndsWithoutItsDropIsLogged(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		r := newDropRig(newCluster(t, 1))
+		o, _ := r.nearSizeLimit()
+		var log strings.Builder
+		o.Log = slog.New(slog.NewTextHandler(&log, nil))
+		o.HasUnflushed = func(ctx context.Context, tenant series.Tenant, partition string, minT, maxT int64) (bool, error) {
+			isAnnounced := false // Every announced drop finds new samples.
+			r.pauses[beforeLooking] = func() { isAnnounced = true }
+			_, err := r.options.HasUnflushed(ctx, tenant, partition, minT, maxT)
+			return isAnnounced, err
+		}
+		var err error
+		r.compactor, err = compactor.New(o)
+		r.must(err)
+		r.must(r.compactor.RunOnce(t.Context(), compactor.OnceOptions{Expire: true}))
+		r.compact()
+		if !strings.Contains(log.String(), "could not be dropped during the pause") {
+			t.Errorf("the log has no warning:\n%s", &log)
+		}
+	})
+}
+
 func TestSizeLimitDropsDespiteASteadyWriter(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		r := newDropRig(newCluster(t, 1))
-		r.nextDay("m")
-		var bulk []series.Sample // It makes the file large compared with the writer's flushes.
-		for i := range int64(40_000) {
-			bulk = append(bulk, series.Sample{T: r.midnight + 1 + 10*i, V: math.Sin(float64(i))})
-		}
-		r.wantStored(bulk...)
-		r.flushAll()
-		var size int64
-		for f := range r.writer.catalog.Snapshot().All() {
-			size += f.Size
-		}
-		o, paused := r.options, 0
-		o.SizeLimits, o.Flush = map[series.Tenant]int64{series.DefaultTenant: size * 100 / 82}, r.writer.store.FlushAll
+		o, bulk := r.nearSizeLimit()
+		paused := 0
 		o.HasUnflushed = func(ctx context.Context, tenant series.Tenant, partition string, minT, maxT int64) (bool, error) {
 			time.Sleep(2 * time.Minute) // Longer than a pause lasts without renewal.
 			if _, _, err := r.send(r.inGap()); errors.Is(err, series.ErrBackfillPaused) {
