@@ -76,6 +76,7 @@ func (c *importCommands) register(app *kingpin.Application) {
 	const packed = " Files can be compressed with gzip or zstd."
 	file("openmetrics", "Import OpenMetrics or Prometheus text format with timestamps."+packed, c.upload("api/v1/import/prometheus"))
 	jsonl := file("jsonl", "Import JSON lines in the VictoriaMetrics export format."+packed, c.upload("api/v1/import"))
+	jsonl.Flag("keep-overlap", "Also store the samples in periods that a series already covers. By default they are rejected, because the samples of two HA replicas would corrupt rates.").BoolVar(&c.keepOverlap)
 	c.parameterFlag(jsonl, "precision", "UNIT", "Set to ms to accept timestamps in early 1970, which look like seconds.")
 	influx := file("influx", "Import InfluxDB line protocol, such as the output of influx_inspect export."+packed, c.upload("api/v1/import/influx"))
 	c.parameterFlag(influx, "db", "NAME", "Database or bucket name for the database label, if the file does not specify it.")
@@ -116,7 +117,7 @@ func (c *importCommands) upload(path string) func(context.Context, io.Writer) er
 			return err
 		}
 		c.node.warnIfTenantIgnored(ctx, to, os.Stderr)
-		c.query["extra_label"] = c.labels
+		c.query["extra_label"], to.KeepOverlap = c.labels, c.keepOverlap
 		var failed error
 		for _, name := range c.inputs() {
 			var warnings []string

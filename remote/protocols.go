@@ -41,7 +41,7 @@ var (
 var protocols = []*protocol{
 	{name: "otlp", paths: []string{otlpPath, "/v1/metrics"}, decode: (*handler).decodeOTLP, respond: (*handler).respondOTLP},
 	{name: "influx", paths: influxPaths, decode: (*handler).decodeInflux, respond: (*handler).respondInflux},
-	importProtocol("json", "/api/v1/import", pipeline.OverlapUnround, newJSONLines),
+	importProtocol("json", "/api/v1/import", pipeline.OverlapReject, newJSONLines),
 	importProtocol("text", "/api/v1/import/prometheus", pipeline.OverlapCount, newTextLines),
 	importProtocol("csv", "/api/v1/import/csv", pipeline.OverlapIgnore, newCSVLines),
 	importProtocol("influx", "/api/v1/import/influx", pipeline.OverlapIgnore, newInfluxLines),
@@ -72,14 +72,17 @@ func (p *protocol) originOf(r *http.Request) (series.Origin, error) {
 
 // OverlapHeader is for imports of TSDB blocks, which use remote write. With the value "skip", samples in periods that their
 // series already covers are skipped. With "keep", they are stored. Both count the values that the request replaces.
+// JSON lines reject such samples, unless they have the value "keep".
 const OverlapHeader = "X-Herringbone-Overlap"
 
 func (p *protocol) overlapOf(r *http.Request, origin series.Origin) (pipeline.Overlap, error) {
 	switch value := r.Header.Get(OverlapHeader); {
 	case value == "":
 		return p.overlap, nil
+	case value == "keep" && p.overlap == pipeline.OverlapReject:
+		return pipeline.OverlapUnround, nil
 	case p != remoteWriteTwo || origin != series.OriginImport:
-		return 0, refuse(http.StatusBadRequest, "%s requires remote write 2.0 and the header %s: import", OverlapHeader, OriginHeader)
+		return 0, refuse(http.StatusBadRequest, "%s requires remote write 2.0 and the header %s: import, or JSON lines and the value keep", OverlapHeader, OriginHeader)
 	case value == "skip":
 		return pipeline.OverlapSkip, nil
 	case value == "keep":

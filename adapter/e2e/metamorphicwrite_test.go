@@ -297,6 +297,9 @@ func (h *history) postWrite(f writeFormat, list []sent) (status int, header http
 	if f.remoteWrite && f.imported {
 		req.Header.Set("X-Herringbone-Origin", "import")
 	}
+	if f.name == "JSON lines" { // Random late samples would look like another HA replica.
+		req.Header.Set("X-Herringbone-Overlap", "keep")
+	}
 	res, err := h.client.Do(req)
 	if err != nil {
 		h.t.Fatal(err)

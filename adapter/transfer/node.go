@@ -30,6 +30,8 @@ type Node struct {
 
 	// OnRetry, if set, is called before each retry of a request that has failed several times.
 	OnRetry func(error)
+	// KeepOverlap lets an upload of JSON lines add samples to periods that their series already covers.
+	KeepOverlap bool
 
 	base   *url.URL
 	client *http.Client

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"herringbone/internal/work"
+	"herringbone/remote"
 )
 
 // This file sends text files to the import endpoints, which parse them.
@@ -59,6 +60,9 @@ func (n *Node) upload(ctx context.Context, path string, query url.Values, header
 		return Counts{}, err
 	}
 	req.Header = header
+	if n.KeepOverlap {
+		header.Set(remote.OverlapHeader, "keep")
+	}
 	answer, err := n.do(req)
 	if err != nil {
 		return Counts{}, err

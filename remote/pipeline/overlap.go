@@ -12,8 +12,8 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file compares an import with the samples that its series already have. The rules are in overlaprules.go, and the reads in
-// overlapread.go.
+// This file compares an import with the samples that its series already have. The rules are in overlaprules.go, the reads in
+// overlapread.go, and what keeps HA replicas apart in overlapreplicas.go.
 //
 // Nothing is locked between the read and the write. Two imports of the same series and period must therefore not run at once.
 
@@ -23,13 +23,20 @@ type Overlap uint8
 const (
 	// OverlapIgnore reads nothing.
 	OverlapIgnore Overlap = iota
-	// OverlapCount stores the batch as it is, and counts the values that it replaces. So do the other two.
+	// OverlapCount stores the batch as it is, and counts the values that it replaces. So do the others.
 	OverlapCount
 	// OverlapSkip is for scraped samples, which another replica may have stored too. See Covered.
 	OverlapSkip
 	// OverlapUnround is for sources that round values. See unrounded.
 	OverlapUnround
+	// OverlapReject is OverlapUnround, and rejects what OverlapSkip would skip. It is for sources whose samples need not be
+	// scrapes, so that only the user knows whether they are duplicates.
+	OverlapReject
 )
+
+func (o Overlap) unrounds() bool { return o == OverlapUnround || o == OverlapReject }
+
+func (o Overlap) keepsReplicasApart() bool { return o == OverlapSkip || o == OverlapReject }
 
 // importedSeries is one series of a batch. It can have several entries.
 type importedSeries struct {
@@ -40,10 +47,15 @@ type importedSeries struct {
 	// For counters with OverlapUnround, the times of the first and last stored sample in the range that has been searched.
 	// The first is after the last while none is known.
 	firstStored, lastStored int64
+	// isSparse is set if the batch has too few samples to show alternation, until enough stored ones have been found near them.
+	isSparse bool
 }
 
-// entryRange locates the samples and histograms of consecutive entries in the batch.
-type entryRange struct{ samples, sampleEnd, histograms, histogramEnd int32 }
+// entryRange locates the samples and histograms of an entry in the batch, or of consecutive entries that have one each.
+type entryRange struct {
+	samples, sampleEnd, histograms, histogramEnd int32
+	isList                                       bool // It is one entry with several floats, or several histograms.
+}
 
 // importedSeriesBytes is the memory of an importedSeries with one entry, including its places in a map and in a selector.
 const importedSeriesBytes = 384
@@ -54,7 +66,9 @@ type overlapCheck struct {
 	reader storedReader
 	items  []item // Scratch.
 
-	skipped   marks // By index in w.batch.
+	covered   marks // By index in w.batch, as are the next two.
+	undecided marks // See mayBeCovered.
+	merged    marks // See markMerged.
 	replacing marks // By index in Write.Batch, because later stages filter w.batch.
 }
 
@@ -74,6 +88,10 @@ func (m *marks) add(b *series.Batch, it item) {
 
 func (m *marks) isEmpty() bool { return m.samples == nil }
 
+func (m *marks) has(it item) bool {
+	return !m.isEmpty() && (it.kind == kindSample && m.samples[it.index] || it.kind == kindHistogram && m.histograms[it.index])
+}
+
 // checkOverlap implements Write.Overlap. It must follow every stage that changes labels. The result marks the samples of
 // Write.Batch that replace a stored value, for countReplaced.
 func (p *Pipeline) checkOverlap(ctx context.Context, w *pendingWrite) (marks, error) {
@@ -87,7 +105,7 @@ func (p *Pipeline) checkOverlap(ctx context.Context, w *pendingWrite) (marks, er
 	err := c.run(series.NewReadScope(ctx), p.opts.Now().UnixMilli())
 	switch {
 	case err == nil:
-		return c.replacing, c.removeSkipped()
+		return c.replacing, c.removeMarked()
 	case w.Overlap == OverlapCount && ctx.Err() == nil:
 		// Only a count depends on the read. Scripts push current values this way, and must not fail along with queries.
 		w.result.ReplacedUnknown = OneLine(err.Error())
@@ -99,21 +117,40 @@ func (p *Pipeline) checkOverlap(ctx context.Context, w *pendingWrite) (marks, er
 
 func (c *overlapCheck) run(ctx context.Context, now int64) error {
 	all, times := groupSeries(c.w.batch)
-	switch c.w.Overlap {
-	case OverlapSkip:
-		return c.skipCovered(ctx, all, times)
-	case OverlapUnround:
-		return c.unroundCounters(ctx, all, times, now)
-	default:
-		return c.reader.read(ctx, selectionOf(all), times, c.compare)
+	for _, s := range all {
+		s.isSparse = s.count() < minForAlternation
 	}
+	var err error
+	switch {
+	case c.w.Overlap == OverlapSkip:
+		err = c.readAround(ctx, all, times, OverlapMargin, c.compare)
+	case c.w.Overlap.unrounds():
+		err = c.unroundCounters(ctx, all, times, now)
+	default:
+		err = c.reader.read(ctx, selectionOf(all), times, c.compare)
+	}
+	if err != nil || !c.w.Overlap.keepsReplicasApart() {
+		return err
+	}
+	var sparse []*importedSeries
+	sparseTimes := noTimes
+	for _, s := range all {
+		c.markMerged(s)
+		if s.isSparse {
+			sparse, sparseTimes = append(sparse, s), spanOf(sparseTimes, s.times)
+		}
+	}
+	if len(sparse) == 0 {
+		return nil
+	}
+	return c.readAround(ctx, sparse, sparseTimes, sparseMargin, c.markUndecided)
 }
 
-// skipCovered implements OverlapSkip.
-func (c *overlapCheck) skipCovered(ctx context.Context, all []*importedSeries, times series.TimeRange) error {
+// readAround visits the series with their stored samples up to a margin around times, unless the batch only extends them.
+func (c *overlapCheck) readAround(ctx context.Context, all []*importedSeries, times series.TimeRange, margin int64, visit storedVisitor) error {
 	// A series whose stored samples all precede the batch is only extended, so nothing is skipped or replaced. That is the usual case,
 	// and the first read spares it from reading the end of the previous block.
-	times.MaxT += OverlapMargin
+	times.MaxT += margin
 	meets := map[*importedSeries]bool{}
 	err := c.reader.read(ctx, selectionOf(all), times, func(s *importedSeries, _ *series.Samples) error {
 		meets[s] = true
@@ -122,11 +159,11 @@ func (c *overlapCheck) skipCovered(ctx context.Context, all []*importedSeries, t
 	if err != nil || len(meets) == 0 {
 		return err
 	}
-	times.MinT -= OverlapMargin
-	return c.reader.read(ctx, selectionOf(slices.DeleteFunc(all, func(s *importedSeries) bool { return !meets[s] })), times, c.compare)
+	times.MinT -= margin
+	return c.reader.read(ctx, selectionOf(slices.DeleteFunc(slices.Clone(all), func(s *importedSeries) bool { return !meets[s] })), times, visit)
 }
 
-// unroundCounters implements OverlapUnround.
+// unroundCounters compares the batch, and applies unrounded to its counters.
 func (c *overlapCheck) unroundCounters(ctx context.Context, all []*importedSeries, times series.TimeRange, now int64) error {
 	times.MinT, times.MaxT = times.MinT-OverlapMargin, times.MaxT+OverlapMargin
 	selection := selectionOf(all)
@@ -174,6 +211,7 @@ func groupSeries(b *series.Batch) (all []*importedSeries, times series.TimeRange
 	for i := 0; i < len(b.Entries); {
 		key := b.Entries[i].Key
 		at.samples, at.histograms = at.sampleEnd, at.histogramEnd
+		at.isList = isList(&b.Entries[i])
 		for first := i; i < len(b.Entries) && (i == first || continuesSeries(b.Entries, i)); i++ {
 			at.sampleEnd, at.histogramEnd = at.sampleEnd+b.Entries[i].Samples, at.histogramEnd+b.Entries[i].Histograms
 		}
@@ -197,8 +235,10 @@ func groupSeries(b *series.Batch) (all []*importedSeries, times series.TimeRange
 }
 
 func continuesSeries(entries []series.Entry, i int) bool {
-	return i > 0 && bytes.Equal(entries[i].Key, entries[i-1].Key)
+	return i > 0 && !isList(&entries[i]) && !isList(&entries[i-1]) && bytes.Equal(entries[i].Key, entries[i-1].Key)
 }
+
+func isList(e *series.Entry) bool { return e.Samples > 1 || e.Histograms > 1 }
 
 // noTimes is the empty time range.
 var noTimes = series.TimeRange{MinT: math.MaxInt64, MaxT: math.MinInt64}
@@ -223,17 +263,27 @@ func (s *importedSeries) isCounter() bool {
 }
 
 // workingBytes is the memory that compare needs for the imported samples, including that of Covered.
-func (s *importedSeries) workingBytes() (n int64) {
+func (s *importedSeries) workingBytes() int64 {
 	const bytesPerSample = 64
+	return bytesPerSample * s.count()
+}
+
+func (s *importedSeries) count() (n int64) {
 	for _, e := range s.entries {
-		n += bytesPerSample * int64(e.sampleEnd-e.samples+e.histogramEnd-e.histograms)
+		n += int64(e.sampleEnd - e.samples + e.histogramEnd - e.histograms)
 	}
 	return n
 }
 
 // compare applies the rules to one series, given its stored samples around the batch. A second call changes nothing.
 func (c *overlapCheck) compare(s *importedSeries, stored *series.Samples) error {
-	if c.w.Overlap == OverlapUnround && s.isCounter() {
+	if c.w.Overlap.keepsReplicasApart() && s.isSparse && hasContext(stored, s.times.MinT) && hasContext(stored, s.times.MaxT) {
+		s.isSparse = false
+		if err := c.markUndecided(s, stored); err != nil {
+			return err
+		}
+	}
+	if c.w.Overlap.unrounds() && s.isCounter() {
 		s.firstStored, s.lastStored = stored.Times[0], stored.Times[stored.Len()-1]
 		if err := c.unround(s, stored, math.MinInt64, math.MaxInt64); err != nil {
 			return err
@@ -242,8 +292,18 @@ func (c *overlapCheck) compare(s *importedSeries, stored *series.Samples) error 
 	if s.times.MinT > stored.Times[stored.Len()-1] || s.times.MaxT < stored.Times[0] { // The import only extends the series.
 		return nil
 	}
+	own := c.sortedItems(s.entries...)
+	c.markReplacing(own, stored)
+	if c.w.Overlap.keepsReplicasApart() {
+		c.markCovered(own, stored)
+	}
+	return nil
+}
+
+// sortedItems returns the samples and histograms of entries in the order of time. They are valid until the next call.
+func (c *overlapCheck) sortedItems(entries ...entryRange) []item {
 	own := c.items[:0]
-	for _, e := range s.entries {
+	for _, e := range entries {
 		for i := int(e.samples); i < int(e.sampleEnd); i++ {
 			own = append(own, item{kind: kindSample, index: i, t: c.w.batch.Samples[i].T})
 		}
@@ -253,11 +313,7 @@ func (c *overlapCheck) compare(s *importedSeries, stored *series.Samples) error 
 	}
 	c.items = own
 	slices.SortFunc(own, func(a, b item) int { return cmp.Compare(a.t, b.t) })
-	c.markReplacing(own, stored)
-	if c.w.Overlap == OverlapSkip {
-		c.markCovered(own, stored)
-	}
-	return nil
+	return own
 }
 
 // unround applies unrounded to the floats of a series from minT to maxT.
@@ -291,28 +347,6 @@ func (c *overlapCheck) unround(s *importedSeries, stored *series.Samples, minT, 
 	return nil
 }
 
-// markCovered marks the samples that Covered skips. own is sorted by time.
-func (c *overlapCheck) markCovered(own []item, stored *series.Samples) {
-	times := make([]int64, len(own))
-	for i, it := range own {
-		times[i] = it.t
-	}
-	times = slices.Compact(times)
-	covered := Covered(stored.Times, times)
-	if covered == nil {
-		return
-	}
-	i := 0
-	for _, it := range own {
-		if it.t != times[i] {
-			i++
-		}
-		if covered[i] {
-			c.skipped.add(c.w.batch, it)
-		}
-	}
-}
-
 // markReplacing marks the samples that change a stored value. own is sorted by time.
 func (c *overlapCheck) markReplacing(own []item, stored *series.Samples) {
 	i := 0
@@ -339,24 +373,6 @@ func replaces(b *series.Batch, it item, stored *series.Samples, i int) bool {
 	}
 	// Prometheus' chunks add empty buckets to a histogram.
 	return !stored.IsHistogram(i) || !h.Copy().Compact(0).Equals(stored.Histograms[i].DecodeFloat().Compact(0))
-}
-
-func (c *overlapCheck) removeSkipped() error {
-	if c.skipped.isEmpty() {
-		return nil
-	}
-	w := c.w
-	return w.filter(nil, func(_ *series.Entry, it item) fate {
-		switch {
-		case it.kind == kindSample && c.skipped.samples[it.index]:
-			w.result.Skipped.Samples++
-			return dropped
-		case it.kind == kindHistogram && c.skipped.histograms[it.index]:
-			w.result.Skipped.Histograms++
-			return dropped
-		}
-		return kept
-	})
 }
 
 // original returns a sample or histogram of w.batch with its index in Write.Batch.

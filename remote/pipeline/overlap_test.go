@@ -111,7 +111,7 @@ func TestOverlapSkipsAStandby(t *testing.T) {
 	standby.Entries[0].Key = series.AppendKeyLabel(series.AppendKeyLabel(nil, "job", "a.b"), metricName, "up")
 	standby.Samples[0].V = stale
 	addScrapes(standby, "up", overlapStart+60, 8, 2)
-	addScrapes(standby, "new", overlapStart, 3, 2)
+	addScrapes(standby, "new", overlapStart, minForAlternation, 2)
 	written := s.write(OverlapSkip, addHistogramScrapes(standby, overlapStart+60, 12, 2))
 	if written.Skipped != (series.Counts{Samples: 9, Histograms: 10}) || written.Replaced != 0 || s.selects != 2 {
 		t.Errorf("%d selects: %+v", s.selects, written)
@@ -122,7 +122,7 @@ func TestOverlapSkipsAStandby(t *testing.T) {
 		t.Errorf("up is %v, want %v, and there are %d histograms", up.Values, want, s.read("latency").Len())
 	}
 	s.selects = 0
-	if next := s.write(OverlapSkip, addScrapes(&series.Batch{}, "up", overlapStart+12*overlapScrape, 3, 1)); next.Samples != 3 || s.selects != 1 {
+	if next := s.write(OverlapSkip, addScrapes(&series.Batch{}, "up", overlapStart+12*overlapScrape, minForAlternation, 1)); next.Samples != minForAlternation || s.selects != 1 {
 		t.Errorf("%d selects to extend a series: %+v", s.selects, next)
 	}
 	if again := s.write(OverlapCount, standby); again.Skipped != (series.Counts{}) || s.read("latency").Len() != 22 {
@@ -132,7 +132,7 @@ func TestOverlapSkipsAStandby(t *testing.T) {
 
 func TestOverlapCountsReplacedValues(t *testing.T) {
 	t.Parallel()
-	for _, overlap := range []Overlap{OverlapCount, OverlapSkip, OverlapUnround} {
+	for _, overlap := range []Overlap{OverlapCount, OverlapSkip, OverlapUnround, OverlapReject} {
 		s := newOverlapStore(t)
 		s.write(OverlapIgnore, addHistogramScrapes(addScrapes(&series.Batch{}, "m", overlapStart, 5, 1), overlapStart, 3, 1))
 		b := addScrapes(&series.Batch{}, "invalid", math.MaxInt64, 1, 1) // An earlier stage removes it, which changes all indexes.
@@ -195,7 +195,7 @@ func TestOverlapFindsDistantNeighbours(t *testing.T) {
 
 func TestOverlapWhenTheReadFails(t *testing.T) {
 	t.Parallel()
-	for overlap, fails := range map[Overlap]bool{OverlapSkip: true, OverlapUnround: true, OverlapCount: false} {
+	for overlap, fails := range map[Overlap]bool{OverlapSkip: true, OverlapUnround: true, OverlapReject: true, OverlapCount: false} {
 		s := newOverlapStore(t)
 		s.fail = func(series.Query) error { return series.ErrCorrupt }
 		written, err := s.pipeline.Write(t.Context(), Write{Tenant: series.DefaultTenant, Batch: addScrapes(&series.Batch{}, "m", overlapStart, 3, 1), Overlap: overlap})

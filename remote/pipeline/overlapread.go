@@ -174,12 +174,15 @@ func (r *storedReader) readAtOnce(ctx context.Context, selection *storedSelectio
 			return err
 		}
 	}
+	if err := set.Err(); err != nil { // The remaining series may have raw samples too, and a visitor's marks cannot be undone.
+		return err
+	}
 	for s, dropped := range edges {
 		if err := deliver(s, dropped); err != nil {
 			return err
 		}
 	}
-	return set.Err()
+	return nil
 }
 
 // storedSampleBytes is the memory of a stored sample, including the working memory of Covered.

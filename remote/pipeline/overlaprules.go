@@ -1,26 +1,38 @@
 package pipeline
 
 import (
+	"iter"
 	"math"
 	"slices"
 
 	"herringbone/storage/series"
 )
 
-// This file has the two rules for an import that meets stored samples, as pure functions of one series. overlap.go applies them.
+// This file has the rules for an import that meets stored samples, as pure functions of one series. overlap.go applies them.
 
 // OverlapMargin is how far from an import stored samples still count for Covered, in milliseconds.
 const OverlapMargin = 5 * 60 * 1000
 
-// minForInterval is the number of stored samples from which a series has a typical interval.
-const minForInterval = 3
+const (
+	// minForInterval is the number of stored samples from which a series has a typical interval.
+	minForInterval = 3
+	// minForAlternation is the number of imported samples that show two replicas even if their interval changes among them.
+	minForAlternation = 5
+)
 
 // Covered reports, for each imported timestamp, whether the stored samples already cover its time. It returns nil if they
 // cover none. Both lists are sorted and have no duplicates, and stored has no staleness markers.
 //
 // The replicas of an HA pair scrape a target at different times. Interleaving their samples doubles counts and creates false
-// counter resets. A sample of one replica is at most half an interval from a sample of the other, but a sample that the other
-// has missed is a whole interval from its neighbours. The threshold of three quarters separates the two, so gaps are still filled.
+// counter resets. Call a sample "foreign" if only the store has it, and "added" if only the import has it. There are two questions.
+//
+// Are these two replicas? A sample of one replica is at most half an interval from a sample of the other, but the samples of one
+// source are a whole interval apart, however they are divided. So one added sample within three quarters of an interval of a foreign
+// one settles it. Only that needs a typical interval, and any few regular scrapes of the overlap provide one.
+//
+// Which added samples are then duplicates? A foreign sample covers the two imported ones around it, or only the nearer if it is
+// within a quarter of their distance from that. This needs no typical interval, so it holds for any, and where it changes. Every
+// foreign sample displaces an imported one, and what remains of the import lies in gaps.
 //
 // A timestamp that is stored is never covered, so an import can correct a value.
 func Covered(stored, imported []int64) []bool {
@@ -28,74 +40,146 @@ func Covered(stored, imported []int64) []bool {
 		return nil
 	}
 	from, to := series.Between(stored, imported[0]-OverlapMargin, imported[len(imported)-1]+OverlapMargin)
-	stored = stored[from:to]
-	if len(stored) < minForInterval {
+	m := meeting{stored: stored[from:to], imported: imported}
+	if !m.overlaps() || !m.areReplicas() {
 		return nil
 	}
-	// Replicas alternate, so each side has a sample that the other lacks between two of its own. An import that only extends a series
-	// or fits into a gap may be next to other batches of its own source, where an irregular series would lose samples.
-	added, foreign := without(imported, stored), without(stored, imported)
-	addsBetweenStored := anyWithin(added, stored)
-	fitsIntoGap := len(imported) > 1 && !anyWithin(foreign, imported)
-	if !addsBetweenStored || fitsIntoGap {
+	if len(imported) == 1 {
+		return []bool{true}
+	}
+	covered := make([]bool, len(imported))
+	for i := range m.added() {
+		covered[i] = m.isDisplaced(i)
+	}
+	if !slices.Contains(covered, true) {
 		return nil
-	}
-	step := medianInterval(stored)
-	if len(imported) > 1 { // A block can have only the first or last sample of a series.
-		step = min(step, medianInterval(imported))
-	}
-	isNear := func(distance int64) bool { return 4*distance < 3*step }
-
-	var covered []bool
-	next := 0 // foreign[next] is the first one after the current timestamp.
-	for i, t := range imported {
-		if len(added) == 0 || added[0] != t {
-			continue
-		}
-		added = added[1:]
-		for next < len(foreign) && foreign[next] < t {
-			next++
-		}
-		nearPrevious := next > 0 && isNear(t-foreign[next-1])
-		nearNext := next < len(foreign) && isNear(foreign[next]-t)
-		if nearPrevious || nearNext {
-			if covered == nil {
-				covered = make([]bool, len(imported))
-			}
-			covered[i] = true
-		}
 	}
 	return covered
 }
 
-// anyWithin reports whether one of the sorted times lies between the first and the last element of span.
-func anyWithin(times, span []int64) bool {
-	from, to := series.Between(times, span[0], span[len(span)-1])
-	return from < to
-}
+// meeting has the timestamps of an import, and the stored ones around them.
+type meeting struct{ stored, imported []int64 }
 
-// without returns the elements of a that b lacks. Both are sorted.
-func without(a, b []int64) []int64 {
-	var rest []int64
-	for _, t := range a {
-		for len(b) > 0 && b[0] < t {
-			b = b[1:]
-		}
-		if len(b) == 0 || b[0] != t {
-			rest = append(rest, t)
+// added yields the index of each added sample, and the index that it would get among the stored ones.
+func (m meeting) added() iter.Seq2[int, int] {
+	return func(yield func(int, int) bool) {
+		for i, t := range m.imported {
+			if at, isStored := slices.BinarySearch(m.stored, t); !isStored && !yield(i, at) {
+				return
+			}
 		}
 	}
-	return rest
 }
 
-// medianInterval returns the lower median of the intervals between two or more sorted timestamps.
-func medianInterval(times []int64) int64 {
-	intervals := make([]int64, len(times)-1)
-	for i := range intervals {
-		intervals[i] = times[i+1] - times[i]
+// overlaps reports whether each side has a sample that the other lacks between two of its own, as far as it has two.
+//
+// An import that only extends a series or fits into a gap alternates with nothing. It may be next to other batches of its own source,
+// where an irregular series would lose samples.
+func (m meeting) overlaps() bool {
+	if len(m.imported) == 1 {
+		return mayBeCovered(m.stored, m.imported[0])
+	}
+	shared, addsBetweenStored := len(m.imported), false
+	for _, at := range m.added() {
+		shared--
+		addsBetweenStored = addsBetweenStored || at > 0 && at < len(m.stored)
+	}
+	from, to := series.Between(m.stored, m.imported[0], m.imported[len(m.imported)-1])
+	spansForeign, hasOneForeign := to-from > shared, len(m.stored)-shared == 1
+	return spansForeign && (addsBetweenStored || hasOneForeign)
+}
+
+func (m meeting) areReplicas() bool {
+	for i, at := range m.added() {
+		before, after := m.distances(i)
+		if distance := min(before, after); distance != never && isNear(distance, m.intervalAt(i, at)) {
+			return true
+		}
+	}
+	return false
+}
+
+// intervalAt returns the scrape interval around an added sample, given its indexes. Gaps must not make it too long.
+func (m meeting) intervalAt(i, at int) int64 {
+	shortest, stored := intervalsAround(m.stored, at)
+	if len(m.imported) == 1 {
+		return shortest
+	}
+	_, imported := intervalsAround(m.imported, i)
+	return min(stored, imported)
+}
+
+// never is the distance to a sample that does not exist.
+const never = math.MaxInt64
+
+// distances returns how far an added sample is from its neighbours among all samples, if they are foreign.
+func (m meeting) distances(i int) (before, after int64) {
+	t := m.imported[i]
+	at, _ := slices.BinarySearch(m.stored, t)
+	before, after = never, never
+	if at > 0 && (i == 0 || m.stored[at-1] > m.imported[i-1]) {
+		before = t - m.stored[at-1]
+	}
+	if at < len(m.stored) && (i == len(m.imported)-1 || m.stored[at] < m.imported[i+1]) {
+		after = m.stored[at] - t
+	}
+	return before, after
+}
+
+// isDisplaced reports whether a foreign sample covers an added one. The import has at least two samples.
+func (m meeting) isDisplaced(i int) bool {
+	before, after := m.distances(i)
+	last := len(m.imported) - 1
+	previous, next := max(i, 1), min(i+1, last) // Beyond its ends, the import would continue with the same interval.
+	stepBefore, stepAfter := m.imported[previous]-m.imported[previous-1], m.imported[next]-m.imported[next-1]
+	if isNear(before, stepBefore) || isNear(after, stepAfter) {
+		return true
+	}
+	// Where the interval changes, one of the import's own can be much shorter. The stored samples then show that there is no gap.
+	if before != never && after != never {
+		return mayBeCovered(m.stored, m.imported[i])
+	}
+	// With a long interval, the foreign sample that covers an end of the import can be beyond the margin. The other replica
+	// probably has one there if it has one on the inner side. If not, a single scrape is missing.
+	switch {
+	case i == 0 && before == never:
+		return after != never && isNear(OverlapMargin, stepAfter)
+	case i == last && after == never:
+		return before != never && isNear(OverlapMargin, stepBefore)
+	}
+	return false
+}
+
+// isNear reports whether a distance is less than three quarters of an interval.
+func isNear(distance, interval int64) bool { return distance < interval-interval/4 }
+
+// intervalsAround returns the least and the lower median of the five intervals around an index, or never if there is none.
+func intervalsAround(times []int64, at int) (shortest, median int64) {
+	var buffer [5]int64
+	intervals := buffer[:0]
+	for i := max(at-2, 1); i <= min(at+2, len(times)-1); i++ {
+		intervals = append(intervals, times[i]-times[i-1])
+	}
+	if len(intervals) == 0 {
+		return never, never
 	}
 	slices.Sort(intervals)
-	return intervals[(len(intervals)-1)/2]
+	return intervals[0], intervals[(len(intervals)-1)/2]
+}
+
+// sparseMargin replaces OverlapMargin for mayBeCovered. It holds minForInterval samples at intervals of up to two days.
+const sparseMargin = 3 * 24 * 60 * 60 * 1000
+
+// mayBeCovered reports whether an imported sample lies between two stored ones that are an ordinary interval apart, so that it fills
+// no gap. It is then from another replica or an irregular event. If its batch has too few samples to show alternation, nothing tells which.
+func mayBeCovered(stored []int64, t int64) bool {
+	at, isStored := slices.BinarySearch(stored, t)
+	if isStored || at == 0 || at == len(stored) {
+		return false
+	}
+	around := stored[at] - stored[at-1]
+	resembles := func(interval int64) bool { return 2*max(around, interval) < 3*min(around, interval) }
+	return at > 1 && resembles(stored[at-1]-stored[at-2]) || at+1 < len(stored) && resembles(stored[at+1]-stored[at])
 }
 
 // unrounded returns the value to store for an imported sample of a counter. stored has no staleness markers.

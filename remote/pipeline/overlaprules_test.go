@@ -28,6 +28,14 @@ func afterImport(stored, imported []int64, size int) []int64 {
 	return stored
 }
 
+// without returns the elements of a that b lacks. b is sorted.
+func without(a, b []int64) []int64 {
+	return slices.DeleteFunc(slices.Clone(a), func(t int64) bool {
+		_, found := slices.BinarySearch(b, t)
+		return found
+	})
+}
+
 // scrapeTimes returns the timestamps of scrapes from to to-1, each up to jitter late.
 func scrapeTimes(r *rand.Rand, from, to int, interval, phase, jitter int64) []int64 {
 	var times []int64
@@ -142,7 +150,9 @@ func TestCoveredCases(t *testing.T) {
 		"two imported samples are covered":       {[]int64{0, 100, 200}, []int64{1, 101}, []int64{0, 100, 200}},
 		"one imported sample is covered":         {[]int64{0, 100, 200}, []int64{1}, []int64{0, 100, 200}},
 		"one imported sample fills a gap":        {[]int64{0, 100, 300}, []int64{201}, []int64{0, 100, 201, 300}},
-		"two stored samples have no interval":    {[]int64{0, 100}, []int64{1, 101, 201}, []int64{0, 1, 100, 101, 201}},
+		"two stored samples cover two":           {[]int64{0, 100}, []int64{1, 101, 201}, []int64{0, 100, 201}},
+		"one stored sample covers one":           {[]int64{100}, []int64{1, 101, 201}, []int64{1, 100, 201}},
+		"the interval gets shorter":              {[]int64{8, 68, 128, 188, 203, 218, 233, 248}, []int64{34, 94, 154, 184, 199, 214, 229, 244}, []int64{8, 68, 128, 188, 203, 218, 233, 248}},
 	} {
 		if got := afterImport(c.stored, c.imported, len(c.imported)); !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)

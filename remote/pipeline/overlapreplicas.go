@@ -1,0 +1,125 @@
+package pipeline
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"herringbone/storage/series"
+)
+
+// This file finds and removes the samples of an import that would interleave two HA replicas.
+
+// markCovered marks the samples that Covered reports. own is sorted by time.
+func (c *overlapCheck) markCovered(own []item, stored *series.Samples) {
+	times := timesOf(own)
+	covered := Covered(stored.Times, times)
+	if covered == nil {
+		return
+	}
+	i := 0
+	for _, it := range own {
+		if it.t != times[i] {
+			i++
+		}
+		if covered[i] {
+			c.covered.add(c.w.batch, it)
+		}
+	}
+}
+
+// timesOf returns the distinct timestamps of sorted items.
+func timesOf(sorted []item) []int64 {
+	times := make([]int64, len(sorted))
+	for i, it := range sorted {
+		times[i] = it.t
+	}
+	return slices.Compact(times)
+}
+
+// hasContext reports whether the stored samples near an imported one suffice for mayBeCovered. That spares frequent series its wide read.
+func hasContext(stored *series.Samples, t int64) bool {
+	from, to := stored.Range(t-OverlapMargin, t+OverlapMargin)
+	at, isStored := slices.BinarySearch(stored.Times, t)
+	fewer, more := min(at-from, to-at), max(at-from, to-at)
+	isBesideGap := fewer == 0 && more >= minForInterval
+	return isStored || fewer >= 2 || isBesideGap
+}
+
+// markUndecided applies mayBeCovered to a sparse series.
+func (c *overlapCheck) markUndecided(s *importedSeries, stored *series.Samples) error {
+	for _, it := range c.sortedItems(s.entries...) {
+		if mayBeCovered(stored.Times, it.t) {
+			c.undecided.add(c.w.batch, it)
+		}
+	}
+	return nil
+}
+
+// markMerged marks a series if the batch itself has two replicas of it, because their label was removed. Neither is stored yet, so
+// no read would find that. A single sample is no evidence: a file can have one in each line, in any order.
+func (c *overlapCheck) markMerged(s *importedSeries) {
+	if len(s.entries) == 1 {
+		return
+	}
+	var floats, histograms [][]int64 // One replica sends these in two entries, which alternate if its series changes type.
+	for _, e := range s.entries {
+		switch {
+		case !e.isList:
+		case e.samples < e.sampleEnd:
+			floats = append(floats, timesOf(c.sortedItems(e)))
+		default:
+			histograms = append(histograms, timesOf(c.sortedItems(e)))
+		}
+	}
+	if anyInterleave(floats) || anyInterleave(histograms) {
+		for _, it := range c.sortedItems(s.entries...) {
+			c.merged.add(c.w.batch, it)
+		}
+	}
+}
+
+// anyInterleave compares each list of timestamps with the earlier one that ends last.
+func anyInterleave(lists [][]int64) bool {
+	slices.SortFunc(lists, func(a, b []int64) int { return cmp.Compare(a[0], b[0]) })
+	var latest []int64
+	for _, list := range lists {
+		if Covered(latest, list) != nil {
+			return true
+		}
+		if latest == nil || list[len(list)-1] > latest[len(latest)-1] {
+			latest = list
+		}
+	}
+	return false
+}
+
+// removeMarked skips the samples that are known to be duplicates, and rejects those that may be.
+func (c *overlapCheck) removeMarked() error {
+	if c.covered.isEmpty() && c.undecided.isEmpty() && c.merged.isEmpty() {
+		return nil
+	}
+	w := c.w
+	reject := func(e *series.Entry, it item, cause string) fate {
+		return w.reject(e, series.ReasonUntranslated, 1, func() string {
+			return fmt.Sprintf("%s at %s, as those of two HA replicas do. To store both, pass --keep-overlap (X-Herringbone-Overlap: keep): %s",
+				cause, time.UnixMilli(it.t).UTC().Format(time.RFC3339), Describe(e.Key))
+		})
+	}
+	return w.filter(nil, func(e *series.Entry, it item) fate {
+		switch {
+		case c.merged.has(it):
+			return reject(e, it, "two series get the same labels, and their samples interleave")
+		case !c.covered.has(it) && !c.undecided.has(it):
+			return kept
+		case !c.covered.has(it) || w.Overlap == OverlapReject:
+			return reject(e, it, "imported and stored samples would interleave")
+		case it.kind == kindSample:
+			w.result.Skipped.Samples++
+		default:
+			w.result.Skipped.Histograms++
+		}
+		return dropped
+	})
+}
