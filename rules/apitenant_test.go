@@ -16,7 +16,7 @@ func TestAPINamesTheTenant(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, "a a a a a a")
 			w.prepare = func(m *Manager) { m.opts.MultiTenant = func() bool { return multiTenant } }
-			m, kill := w.run("name: g\nrules:\n- {alert: Immediate, expr: input}\n", fixedDuty{})
+			m, kill := w.run("name: g\nrules:\n- {alert: Immediate, expr: input}\n")
 			defer kill()
 			time.Sleep(2 * time.Minute)
 			for _, path := range []string{"/api/v1/rules", "/api/v1/alerts"} {

@@ -162,7 +162,10 @@ func TestBlockedHandoverEndsClaims(t *testing.T) {
 		owned := len(s.nodes[0].runningSlots())
 		thaw := s.hangDisk(0)
 		defer thaw()
-		s.change(func() { s.conditions[0].hungLease = s.conditions[0].hungDisk })
+		s.change(func() { s.conditions[0].hungLoads = s.conditions[0].hungDisk })
+		groups, added := s.nodes[0].settings.Load().Files, settingsWith(t, oneRule).Files
+		added[0].fromFile = true // Only this node has the group, and it blocks while starting it.
+		s.nodes[0].SetFiles(slices.Concat(groups, added))
 		time.Sleep(time.Minute)
 		if n := len(s.nodes[1].runningSlots()); n != outageGroups || owned == 0 {
 			t.Errorf("the healthy node runs %d of %d groups, of which the other had %d", n, outageGroups, owned)
@@ -172,6 +175,7 @@ func TestBlockedHandoverEndsClaims(t *testing.T) {
 				t.Fatalf("%d resolved alerts are firing again", n)
 			}
 		}
+		s.nodes[0].SetFiles(groups)
 		thaw()
 		time.Sleep(time.Minute)
 		if n := len(s.nodes[0].report().Running); n != owned {

@@ -54,7 +54,7 @@ func missTenantDeletion(t *testing.T, next string, at time.Duration) {
 			})
 		}
 	}
-	m, kill := w.run(mixedGroup, fixedDuty{})
+	m, kill := w.run(mixedGroup)
 	time.Sleep(at)
 	synctest.Wait()
 	_ = w.locked(func() {

@@ -406,14 +406,6 @@ func (g *Group) evaluated(c *checkpoint) *Group {
 // Definition returns the group as YAML.
 func (g *Group) Definition() string { return g.definition }
 
-// lease is the name of the duty that covers the group (see assignment.owns). Only nodes that have a file compete for it.
-func (g *Group) lease() string {
-	if g.fromFile {
-		return fmt.Sprintf("rules/file/%s/%+q", g.Tenant, g.Namespace)
-	}
-	return storedLease
-}
-
 // schedule says when a group is evaluated.
 type schedule struct {
 	interval time.Duration

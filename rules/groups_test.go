@@ -27,16 +27,13 @@ func TestCatchUpContinuesWithoutStalledInput(t *testing.T) {
 	const both = users + "\n---\n" + base
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a")
-		w.owned = base
-		_, killBase := w.run(both, fixedDuty{})
-		w.owned = users
-		_, kill := w.run(both, fixedDuty{})
+		_, kill := w.run(both)
 		time.Sleep(5 * time.Minute)
-		killBase()
 		kill()
+		w.addPeer(report{Running: map[string]bool{settingsWith(t, base).Files[0].id: true}})
 		time.Sleep(20 * time.Minute)
 		before := len(w.samples)
-		_, kill = w.run(both, fixedDuty{})
+		_, kill = w.run(both)
 		time.Sleep(10 * time.Minute)
 		kill()
 		if n := len(w.samples) - before; n < 5 {
@@ -49,7 +46,7 @@ func TestMovedRuleIsNotMarkedStale(t *testing.T) {
 	const kept, moved = "{record: kept, expr: input}", "{record: moved, expr: input}"
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a")
-		m, kill := w.run("{name: a, rules: ["+kept+", "+moved+"]}", fixedDuty{})
+		m, kill := w.run("{name: a, rules: [" + kept + ", " + moved + "]}")
 		for _, next := range []string{
 			"{name: b, rules: [" + kept + ", " + moved + "]}",
 			"{name: b, rules: [" + kept + "]}\n---\n{name: c, rules: [" + moved + "]}",
@@ -75,7 +72,7 @@ func TestSlowTemplatesYieldAndTimeOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a")
 		w.queryTime = 100 * time.Millisecond
-		m, kill := w.run(groups, fixedDuty{})
+		m, kill := w.run(groups)
 		defer kill()
 		time.Sleep(3 * time.Minute)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*turnLength)

@@ -42,13 +42,6 @@ type Catalog interface {
 	Report(ctx context.Context, name, node, text string, term time.Duration) error
 }
 
-// Duty is a named lease. See member.Duty.
-type Duty interface {
-	Held() bool
-	HeldByOther() bool
-	Release()
-}
-
 // QueryFunc evaluates PromQL for one tenant, as an instant query if step is 0. The result is complete, and is only valid
 // until use returns.
 type QueryFunc func(ctx context.Context, t series.Tenant, expr string, start, end time.Time, step time.Duration, use func(parser.Value, annotations.Annotations) error) error
@@ -63,9 +56,8 @@ type Options struct {
 	RepairSink series.Sink
 	// Retained returns the age up to which all samples of a tenant are certain to remain as raw samples, or 0 for any age.
 	Retained func(series.Tenant) time.Duration
-	Duty     func(name string) Duty
-	Node     string // The holder of this node's duties.
-	Cluster  bool   // Every node can read all samples, so groups are spread over the nodes.
+	Node     string // The name under which the node publishes its report.
+	Cluster  bool   // The node has peers, with which it keeps evaluating during a database outage.
 	Zone     string // Nodes of one zone may fail together.
 	Peers    Peers  // Required in a cluster.
 	// CatalogOutage returns an error while the catalog database is known to be unavailable. It does no I/O.

@@ -34,7 +34,7 @@ type nodeCondition struct {
 	hangs     bool // While it is down, calls to it hang instead of being refused.
 	noQueries bool
 	hungDisk  chan struct{} // If set, availability checks and writes of rules block until it is closed.
-	hungLease chan struct{} // If set, the assignment of groups blocks until it is closed.
+	hungLoads chan struct{} // If set, reads of checkpoints block until it is closed.
 	checkTime time.Duration // How long an availability check takes, unless its deadline is earlier.
 }
 
@@ -60,13 +60,6 @@ func (s *simulation) connect(m *Manager, node int) {
 	l := &link{Catalog: m.opts.Catalog, s: s, node: node}
 	m.opts.Catalog, m.checkpoints.catalog, m.opts.Peers = l, l, l
 	m.opts.Available, m.opts.CatalogOutage = l.available, l.outage
-	duty := m.opts.Duty
-	m.opts.Duty = func(name string) Duty {
-		if hung := l.condition().hungLease; hung != nil {
-			<-hung
-		}
-		return duty(name)
-	}
 	if m.opts.Sink != nil {
 		m.opts.Sink = l
 	}
@@ -148,6 +141,9 @@ func (l *link) RuleSlots(ctx context.Context) (map[string]int64, error) {
 }
 
 func (l *link) RuleCheckpoints(ctx context.Context, ids []string) (map[string]catalog.RuleCheckpoint, error) {
+	if hung := l.condition().hungLoads; hung != nil {
+		<-hung
+	}
 	if err := l.reach(ctx, false); err != nil {
 		return nil, err
 	}

@@ -229,7 +229,7 @@ func TestAPIDuringDatabaseOutage(t *testing.T) {
 				m.opts.Node, m.opts.Cluster, m.opts.Sink = "reader", true, nil
 				s.connect(m, 3)
 			}
-			reader, stop := s.run(s.groups, fixedDuty{})
+			reader, stop := s.run(s.groups)
 			defer stop()
 			time.Sleep(time.Minute)
 			s.change(func() {

@@ -11,19 +11,13 @@ import (
 )
 
 const (
-	// storedLease covers all groups in the catalog.
-	storedLease = "rules/api"
-	// notifierLease is held by one of the available nodes that have Alertmanagers. Nodes without Alertmanagers then leave
-	// the stored groups to the others, so that a node with a minimal configuration does not swallow notifications.
-	notifierLease = "rules/notifier"
-
 	pollEvery      = time.Second
 	saveEvery      = 2 * time.Second
 	readSlotsEvery = 15 * time.Second
 	catalogTimeout = 5 * time.Second
 )
 
-// Run evaluates rules until ctx ends. It then saves their state and releases the leases.
+// Run evaluates rules until ctx ends. It then saves their state and withdraws the node's report.
 func (m *Manager) Run(ctx context.Context) error {
 	defer m.awaitCheck()
 	defer m.withdraw(ctx)
@@ -90,7 +84,7 @@ func (m *Manager) every(ctx context.Context, interval time.Duration, what string
 	}
 }
 
-// evaluateWhileAvailable competes for leases and runs their groups, until ctx ends or the node becomes unavailable.
+// evaluateWhileAvailable runs the groups that this node owns, until ctx ends or the node becomes unavailable.
 func (m *Manager) evaluateWhileAvailable(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
@@ -113,7 +107,7 @@ func (m *Manager) evaluateWhileAvailable(ctx context.Context) {
 			m.senders.tick(m.settings.Load())
 		}
 	})
-	a := &assignment{Manager: m, held: map[string]bool{}}
+	a := &assignment{Manager: m}
 	m.every(ctx, pollEvery, "starting rule groups", a.update)
 
 	m.assigning.Lock()
@@ -121,18 +115,16 @@ func (m *Manager) evaluateWhileAvailable(ctx context.Context) {
 	m.evaluating.Store(false)
 	m.suspend(ctx, m.stop(func(*runner) bool { return true }))
 	m.claim()
-	a.release(nil)
 	m.checkpoints.dropUnsaved() // By the time the catalog is reachable again, their tenants may have been deleted.
 }
 
-// assignment tracks the leases that the node holds during one period of availability.
+// assignment starts and stops runners during one period of availability.
 type assignment struct {
 	*Manager
-	held    map[string]bool
 	expired bool // Old checkpoints have been deleted.
 }
 
-// update makes the runners match the current groups and leases.
+// update makes the runners match the current groups and reports.
 func (a *assignment) update(ctx context.Context) error {
 	a.assigning.Lock()
 	defer a.assigning.Unlock()
@@ -140,15 +132,14 @@ func (a *assignment) update(ctx context.Context) error {
 	defer a.measure()
 	limited, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	v := a.view.Load()
-	held, p := a.acquire(ctx, v), a.peers()
+	v, p := a.view.Load(), a.peers()
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	var lost []*runner
 	for _, r := range a.stop(func(r *runner) bool {
 		g := v.byID[r.group.id]
-		return g == nil || g.deletion != r.group.deletion || g.definition != r.group.definition || g.schedule(v.settings) != r.schedule || !a.owns(g, held, p)
+		return g == nil || g.deletion != r.group.deletion || g.definition != r.group.definition || g.schedule(v.settings) != r.schedule || !p.owns(g)
 	}) {
 		switch g := v.byID[r.group.id]; {
 		case a.deleted(r.group):
@@ -156,26 +147,16 @@ func (a *assignment) update(ctx context.Context) error {
 		case g == nil:
 			a.metrics.forget(r.group)
 			r.retire(limited)
-		case a.owns(g, held, p):
+		case p.owns(g):
 			a.start(ctx, g, r.latest.Load(), r)
 		default:
 			lost = append(lost, r)
 		}
 	}
 	a.suspend(ctx, lost)
-	a.release(held)
 	return a.takeOver(ctx, slices.DeleteFunc(slices.Clone(v.groups), func(g *Group) bool {
-		return a.runners[g.id] != nil || !a.owns(g, held, p) || a.opts.Cluster && p.runsElsewhere(g)
+		return a.runners[g.id] != nil || !p.owns(g) || p.runsElsewhere(g)
 	}))
-}
-
-// owns reports whether this node should evaluate a group. Outside a cluster, the holder of the group's lease does. In a
-// cluster, the lease only keeps nodes outside the cluster from evaluating the group as well.
-func (a *assignment) owns(g *Group, held map[string]bool, p *peers) bool {
-	if !a.opts.Cluster {
-		return held[g.lease()]
-	}
-	return p.owner(g) == p.self
 }
 
 // suspend saves the state of stopped runners for their next owner.
@@ -211,7 +192,7 @@ func (m *Manager) claim(starting ...*Group) {
 // reserve returns the groups that no other node claims. Nodes can briefly disagree about the owner of a group. Each one
 // publishes its claim before it reads the others, so at least one of two competitors sees the conflict and backs off.
 func (m *Manager) reserve(ctx context.Context, groups []*Group) ([]*Group, error) {
-	if !m.opts.Cluster || len(groups) == 0 {
+	if len(groups) == 0 {
 		return groups, nil
 	}
 	m.claim(groups...) // ServeState publishes it from here on.
@@ -226,42 +207,6 @@ func (m *Manager) reserve(ctx context.Context, groups []*Group) ([]*Group, error
 	}
 	m.requestReports(ctx)
 	return slices.DeleteFunc(groups, m.peers().runsElsewhere), nil
-}
-
-// acquire returns the leases that this node holds. A cluster does without them while it is offline, because each call would block.
-func (a *assignment) acquire(ctx context.Context, v *view) map[string]bool {
-	held := map[string]bool{}
-	if len(v.groups) == 0 || a.offline() {
-		return held
-	}
-	if d := a.opts.Duty(notifierLease); len(v.settings.Alerting.AlertmanagerConfigs)+len(v.settings.NamedAlerting) > 0 {
-		held[notifierLease] = d.Held()
-	} else if !a.held[notifierLease] && d.HeldByOther() {
-		held[storedLease] = false
-	}
-	for _, g := range v.groups {
-		name := g.lease()
-		if _, asked := held[name]; !asked {
-			held[name] = ctx.Err() == nil && !a.offline() && a.opts.Duty(name).Held()
-		}
-	}
-	for name, ok := range held {
-		if ok && !a.held[name] {
-			a.held[name] = true
-			a.opts.Logger.Debug("acquired a lease for rule evaluation", "lease", name)
-		}
-	}
-	return held
-}
-
-// release gives up the leases that are not to be kept.
-func (a *assignment) release(keep map[string]bool) {
-	for name := range a.held {
-		if !keep[name] && !a.offline() {
-			delete(a.held, name)
-			a.opts.Duty(name).Release()
-		}
-	}
 }
 
 func (a *assignment) takeOver(ctx context.Context, groups []*Group) error {

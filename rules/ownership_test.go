@@ -43,3 +43,29 @@ func TestStartingNodesDoNotShareGroups(t *testing.T) {
 		})
 	}
 }
+
+// Outside a cluster, a node cannot tell whether the one that it replaces has crashed until that node's report has expired.
+func TestReplacementOfSingleNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, "a")
+		_, kill := w.run("{name: g, rules: [{alert: A, expr: input}]}")
+		time.Sleep(3 * time.Minute)
+		kill()
+		w.prepare = func(m *Manager) { m.opts.Node = "replacement" }
+		m, kill := w.run("{name: g, rules: [{alert: A, expr: input}]}")
+		defer kill()
+		want := w.state(m).Rules[0].Alerts[0].ActiveAt
+		time.Sleep(reportTerm / 2)
+		if len(m.runningSlots()) > 0 {
+			t.Error("the node evaluates a group that another one claims")
+		}
+		time.Sleep(reportTerm)
+		if len(m.runningSlots()) == 0 {
+			t.Error("the node has not taken the group over")
+		}
+		time.Sleep(2 * time.Minute)
+		if got := w.state(m).Rules[0].Alerts[0].ActiveAt; !got.Equal(want) {
+			t.Errorf("the alert is active since %v, want %v", got, want)
+		}
+	})
+}

@@ -15,6 +15,8 @@ import (
 // Each node that evaluates rules publishes a report in the catalog and reads those of the others, or else requests them
 // (direct.go). From the same reports, all nodes compute the same owner for a group. They read at different times, so they can
 // briefly disagree, which is why a node also claims a group before it starts it: see reserve.
+//
+// A node outside a cluster does the same. It wins its own ranking, once the report of any node that it replaces has ended.
 
 const (
 	reportPrefix = catalog.RulesReportPrefix
@@ -71,6 +73,9 @@ func (p *peers) owner(g *Group) string {
 	eligible := func(r *report) bool { return r.Available && r.hasGroup(g) }
 	return p.rank(g, eligible, func(r *report) bool { return r.Notifies[g.Tenant] })
 }
+
+// owns reports whether this node should evaluate a group.
+func (p *peers) owns(g *Group) bool { return p.owner(g) == p.self }
 
 // standby returns the node that should copy the checkpoints of a group that a peer claims, or "". It prefers another zone.
 // The standby need not be available, because a fenced node takes over if the last node with the database is lost.

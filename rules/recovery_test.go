@@ -42,7 +42,7 @@ func TestLastingFailureIsReported(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, "a")
 			w.queryErr = failure
-			m, kill := w.run(oneRule, fixedDuty{})
+			m, kill := w.run(oneRule)
 			defer kill()
 			time.Sleep(3 * time.Minute)
 			if c := w.state(m); c.Rules[0].Error != failure.Error() {
@@ -59,7 +59,7 @@ func TestLastingFailureIsReported(t *testing.T) {
 func TestPauseDelaysEvaluation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a")
-		m, kill := w.run("{name: g, interval: 10s, rules: [{record: r, expr: input}]}", fixedDuty{})
+		m, kill := w.run("{name: g, interval: 10s, rules: [{record: r, expr: input}]}")
 		defer kill()
 		time.Sleep(5 * time.Minute)
 		synctest.Wait()
@@ -78,11 +78,11 @@ func TestShorterOffsetKeepsAlertsFiring(t *testing.T) {
 	const rules = "rules: [{alert: A, expr: input, for: 2m}]}"
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a")
-		_, kill := w.run("{name: g, query_offset: 10m, "+rules, fixedDuty{})
+		_, kill := w.run("{name: g, query_offset: 10m, " + rules)
 		time.Sleep(5 * time.Minute)
 		kill()
 		clear(w.samples)
-		_, kill = w.run("{name: g, "+rules, fixedDuty{})
+		_, kill = w.run("{name: g, " + rules)
 		time.Sleep(5 * time.Minute)
 		kill()
 		for sample := range w.samples {
@@ -97,11 +97,11 @@ func TestSkippedTimeDoesNotCountTowardsFor(t *testing.T) {
 	const group = "{name: g, rules: [{alert: A, expr: input, for: 2h}]}"
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a")
-		_, kill := w.run(group, fixedDuty{})
+		_, kill := w.run(group)
 		time.Sleep(5 * time.Minute)
 		kill()
 		time.Sleep(3 * time.Hour)
-		m, kill := w.run(group, fixedDuty{})
+		m, kill := w.run(group)
 		defer kill()
 		time.Sleep(5 * time.Minute)
 		if a := w.state(m).Rules[0].Alerts[0]; !a.FiredAt.IsZero() {
@@ -113,10 +113,10 @@ func TestSkippedTimeDoesNotCountTowardsFor(t *testing.T) {
 func TestShorterOffsetLeavesNoGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a")
-		_, kill := w.run("{name: g, query_offset: 10m, rules: [{record: r, expr: input}]}", fixedDuty{})
+		_, kill := w.run("{name: g, query_offset: 10m, rules: [{record: r, expr: input}]}")
 		time.Sleep(5 * time.Minute)
 		kill()
-		_, kill = w.run(oneRule, fixedDuty{})
+		_, kill = w.run(oneRule)
 		defer kill()
 		if time.Sleep(5 * time.Minute); w.count() != 19 {
 			t.Errorf("%d samples for 19 minutes", w.count())
@@ -151,7 +151,7 @@ func TestStoredExpressionsKeepTheirRegexps(t *testing.T) {
 func TestTenantMemoryIsLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "abcdefghij")
-		m, kill := w.run("{name: g, rules: [{alert: A, expr: input}, {alert: B, expr: input}, {record: r, expr: input, labels: {a: "+strings.Repeat("x", 500)+"}}]}", fixedDuty{})
+		m, kill := w.run("{name: g, rules: [{alert: A, expr: input}, {alert: B, expr: input}, {record: r, expr: input, labels: {a: " + strings.Repeat("x", 500) + "}}]}")
 		m.memory.mu.Lock()
 		m.memory.limit = 12_000
 		m.memory.mu.Unlock()
@@ -207,7 +207,7 @@ func TestBackfillOfRunningGroup(t *testing.T) {
 			return use(promql.Scalar{T: at.UnixMilli(), V: 1}, nil)
 		}
 		const group = "{name: g, rules: [{record: r, expr: r}]}"
-		m, kill := w.run(group, fixedDuty{})
+		m, kill := w.run(group)
 		time.Sleep(30 * time.Minute)
 		kill()
 		samples, writes := w.count(), w.writes
@@ -240,7 +240,7 @@ func TestApproximateResults(t *testing.T) {
 		w.engine = func(_ context.Context, _ series.Tenant, _ string, _, _ time.Time, _ time.Duration, use func(parser.Value, annotations.Annotations) error) error {
 			return use(result, annotations.New().Add(aggregate.ErrApproximate))
 		}
-		m, kill := w.run("{name: g, rules: [{record: r, expr: input}, {alert: A, expr: input}]}", fixedDuty{})
+		m, kill := w.run("{name: g, rules: [{record: r, expr: input}, {alert: A, expr: input}]}")
 		defer kill()
 		time.Sleep(2 * time.Minute)
 		if r := w.state(m).Rules; r[0].Error != "" || len(r[0].Warnings) != 1 || len(r[1].Warnings) != 1 || len(r[1].Alerts) != 1 {
@@ -259,11 +259,12 @@ func TestApproximateResults(t *testing.T) {
 func TestAPIShowsEvaluatedDefinition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a")
-		w.owned = oneRule
-		_, kill := w.run(oneRule, fixedDuty{})
+		w.fromFiles = true
+		_, kill := w.run(oneRule)
 		defer kill()
-		w.owned = "{name: other}"
-		m, kill := w.run(strings.Replace(oneRule, "input", "edited", 1), fixedDuty{})
+		time.Sleep(10 * time.Second)
+		w.prepare = func(m *Manager) { m.opts.Node, m.opts.Sink = "reader", nil }
+		m, kill := w.run(strings.Replace(oneRule, "input", "edited", 1))
 		defer kill()
 		time.Sleep(2 * time.Minute)
 		res := httptest.NewRecorder()

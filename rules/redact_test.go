@@ -37,7 +37,7 @@ func TestAPIHidesStorageDetails(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, "a")
 			w.writeErr = outage
-			m, kill := w.run(oneRule, fixedDuty{})
+			m, kill := w.run(oneRule)
 			check := func(method, path string, code int) {
 				res := httptest.NewRecorder()
 				m.Handler(func(*http.Request) (series.TenantSet, error) { return series.TenantSet{"t"}, nil }).ServeHTTP(res, httptest.NewRequest(method, path, strings.NewReader(oneRule)))

@@ -2,6 +2,7 @@ package rules
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"log/slog"
 	"math"
@@ -31,12 +32,12 @@ import (
 // world is a store and a catalog for managers that run in simulated time. Every query returns a series for each letter
 // that script has for the minute in question.
 type world struct {
-	t       *testing.T
-	start   time.Time
-	script  []string
-	owned   string         // If set, the next manager gets the lease only for this group.
-	engine  QueryFunc      // Replaces the script if it is set.
-	prepare func(*Manager) // Called before a manager runs.
+	t         *testing.T
+	start     time.Time
+	script    []string
+	fromFiles bool           // Otherwise, groups behave like those of the API.
+	engine    QueryFunc      // Replaces the script if it is set.
+	prepare   func(*Manager) // Called before a manager runs.
 
 	mu                 sync.Mutex
 	down               bool
@@ -189,11 +190,16 @@ func (c worldCatalog) Descriptions(_ context.Context, _ string, ago time.Duratio
 	return list, err
 }
 
-type fixedDuty struct{ heldByOther, lost bool }
-
-func (d fixedDuty) Held() bool        { return !d.lost }
-func (d fixedDuty) HeldByOther() bool { return d.heldByOther }
-func (fixedDuty) Release()            {}
+// addPeer publishes the report of another node, which stays valid although that node does nothing.
+func (w *world) addPeer(r report) {
+	text, err := json.Marshal(r)
+	if err == nil {
+		err = worldCatalog{world: w}.Report(w.t.Context(), reportPrefix+"peer", "peer", string(text), 24*time.Hour)
+	}
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
 
 func settingsWith(t *testing.T, group string) Settings {
 	s := Settings{Parser: storedParser, Interval: time.Minute, QueryOffset: time.Minute, MaxCatchUp: time.Hour, ResendDelay: time.Minute, ExternalURL: &url.URL{}}
@@ -212,16 +218,13 @@ func settingsWith(t *testing.T, group string) Settings {
 }
 
 // run starts a manager. After kill, nothing that it still had in memory is saved.
-func (w *world) run(group string, duty fixedDuty) (m *Manager, kill func()) {
-	s, dutyOf := settingsWith(w.t, group), func(string) Duty { return duty }
-	if owned := settingsWith(w.t, w.owned).Files; len(owned) == 1 {
-		for _, g := range s.Files { // Each file has a separate lease.
-			g.fromFile, g.Namespace = true, g.Name
-		}
-		dutyOf = func(lease string) Duty { return fixedDuty{lost: !strings.Contains(lease, owned[0].Name)} }
+func (w *world) run(group string) (m *Manager, kill func()) {
+	s := settingsWith(w.t, group)
+	for _, g := range s.Files {
+		g.fromFile = w.fromFiles
 	}
 	m, err := New(Options{
-		Catalog: worldCatalog{world: w}, Engine: func() QueryFunc { return w.query }, Sink: w, RepairSink: w, Duty: dutyOf,
+		Catalog: worldCatalog{world: w}, Engine: func() QueryFunc { return w.query }, Sink: w, RepairSink: w,
 		Available: func(context.Context) error { return w.locked(func() {}) }, Limits: func(series.Tenant) *limits.Limits { return &limits.Limits{} },
 		CatalogOutage: func() error { return nil },
 		Deletions:     w.knownDeletions, ConfirmDeletions: w.confirmDeletions, Retained: w.retainedFor,
@@ -259,7 +262,7 @@ func TestInterruptions(t *testing.T) {
 	record := func(at time.Duration, interrupt func(w *world, m *Manager, kill func()) func()) (samples map[string]uint64) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, "- a ab ab a - - ab b - - - - - a c c c c - c")
-			m, kill := w.run(mixedGroup, fixedDuty{})
+			m, kill := w.run(mixedGroup)
 			time.Sleep(at)
 			kill = interrupt(w, m, kill)
 			time.Sleep(time.Until(w.start.Add(length)))
@@ -288,7 +291,7 @@ func TestInterruptions(t *testing.T) {
 		"crash": func(w *world, _ *Manager, kill func()) func() {
 			kill()
 			time.Sleep(20 * time.Second)
-			_, kill = w.run(mixedGroup, fixedDuty{})
+			_, kill = w.run(mixedGroup)
 			return kill
 		},
 		"outage": func(w *world, _ *Manager, kill func()) func() {
@@ -316,12 +319,12 @@ func TestCatchUpIsBounded(t *testing.T) {
 	const group = "{name: g, rules: [{record: r, expr: input}]}"
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a")
-		_, kill := w.run(group, fixedDuty{})
+		_, kill := w.run(group)
 		time.Sleep(5 * time.Minute)
 		kill()
 		time.Sleep(3 * time.Hour)
 		before := len(w.samples)
-		_, kill = w.run(group, fixedDuty{})
+		_, kill = w.run(group)
 		time.Sleep(25 * time.Second)
 		_ = w.locked(func() {
 			if len(w.samples) != before {
@@ -340,7 +343,7 @@ func TestSlowGroupStaysCurrent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a")
 		w.queryTime = 20 * time.Second
-		m, kill := w.run("{name: g, interval: 10s, rules: [{record: r, expr: input}]}", fixedDuty{})
+		m, kill := w.run("{name: g, interval: 10s, rules: [{record: r, expr: input}]}")
 		defer kill()
 		time.Sleep(30 * time.Minute)
 		if late := m.overdue(time.Now()); late <= 0 || late > 90*time.Second {
@@ -352,7 +355,7 @@ func TestSlowGroupStaysCurrent(t *testing.T) {
 func TestRemovedRulesAreMarkedStale(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a")
-		m, kill := w.run("{name: g, rules: [{record: one, expr: input}, {record: two, expr: input}]}", fixedDuty{})
+		m, kill := w.run("{name: g, rules: [{record: one, expr: input}, {record: two, expr: input}]}")
 		for i, next := range []string{"{name: g, rules: [{record: one, expr: input}]}", ""} {
 			time.Sleep(3 * time.Minute)
 			if err := m.Configure(settingsWith(t, next)); err != nil {
@@ -381,7 +384,8 @@ func TestRemovedRulesAreMarkedStale(t *testing.T) {
 func TestNodeWithoutAlertmanagersYields(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a")
-		m, kill := w.run(mixedGroup, fixedDuty{heldByOther: true})
+		w.addPeer(report{Available: true, Notifies: map[series.Tenant]bool{"t": true}})
+		m, kill := w.run(mixedGroup)
 		time.Sleep(10 * time.Minute)
 		kill()
 		if late := m.overdue(time.Now()); len(w.samples) > 0 || late < 8*time.Minute {
@@ -462,7 +466,7 @@ func TestExpensiveGroupsAreRejected(t *testing.T) {
 
 func TestPanicFailsOnlyTheRule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, kill := newWorld(t, "").run(mixedGroup, fixedDuty{}) // Every query panics without a script.
+		m, kill := newWorld(t, "").run(mixedGroup) // Every query panics without a script.
 		defer kill()
 		time.Sleep(3 * time.Minute)
 		g := m.settings.Load().Files[0]

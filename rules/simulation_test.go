@@ -112,7 +112,7 @@ func (s *simulation) startNode(i int) {
 		s.connect(m, i)
 		m.senderFor = func(string) promrules.Sender { return s }
 	}
-	m, kill := s.run(s.groups, fixedDuty{})
+	m, kill := s.run(s.groups)
 	s.change(func() { s.nodes[i], s.kills[i] = m, kill })
 }
 

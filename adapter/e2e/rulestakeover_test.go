@@ -152,3 +152,25 @@ func checkUnbrokenRules(t *testing.T, n *runningNode, until time.Time) {
 		}
 	}
 }
+
+// A single node still wins its own ranking without the database, so only its failing queries make it stop.
+func TestRulesOfSingleNodePauseWithoutPostgres(t *testing.T) {
+	tier.In(t, tier.Normal)
+	t.Parallel()
+	database := storagetest.StartPostgres(t)
+	file := tempRuleFile(t, "groups: [{name: g, interval: 1s, query_offset: 0s, rules: [{record: clock, expr: time()}]}]")
+	n := newNode(t, fmt.Sprintf("sql: {enabled: false}\nrule_files: [%q]\n", file)+onPostgres(database.Database(), "a"))
+	n.startReady()
+	n.awaitEvaluation(time.Now())
+	database.Stop()
+	await(t, "the node to give up its group", time.Minute, func() error {
+		if owned := n.mustMetric("herringbone_rules_groups_owned"); owned > 0 {
+			return fmt.Errorf("it owns %v", owned)
+		}
+		return nil
+	})
+	database.Restart()
+	n.awaitEvaluation(time.Now())
+	until := time.Now().Add(-2 * time.Second)
+	await(t, "a series without gaps", time.Minute, func() error { return n.checkEverySecond("clock", until) })
+}

@@ -57,7 +57,6 @@ func (n *node) openRules() error {
 		Catalog: n.dir.Catalog, Aggregates: n.store, MaxConcurrency: n.cfg.Rules.MaxConcurrency, Registerer: n.registry, Logger: n.log,
 		Node: n.dir.Node, Cluster: n.cfg.Cluster.Replicas > 1, Zone: n.cfg.Cluster.Zone,
 		Engine:    func() rules.QueryFunc { return n.promql.Load().Evaluate },
-		Duty:      func(name string) rules.Duty { return n.ring.Duty(name) },
 		Available: n.canEvaluateRules, CatalogOutage: n.dir.Catalog.Away,
 		Limits:    func(t series.Tenant) *limits.Limits { return n.tenantLimits.Load().of(t) },
 		Retained:  func(t series.Tenant) time.Duration { return n.tenantLimits.Load().config.Retained(t) },
