@@ -279,7 +279,7 @@ RACEENV = $(INTEGRATIONENV) HERRINGBONE_LDFLAGS='-s $(FAST_LINK)' GORACE=atexit_
 	$(foreach module,modernc.org/libc modernc.org/sqlite/lib,'-gcflags=$(module)/...=-dwarf=false -d=checkptr=0 -race=false')"
 
 # Without PKG, make race tests the packages with the most concurrency. make long covers the others.
-RACE_PACKAGES := ./adapter/e2e ./ring ./rules ./storage ./storage/catalog ./storage/head ./storage/wal ./promql/engine ./internal/work
+RACE_PACKAGES := ./adapter/e2e ./ring ./rules/... ./storage ./storage/catalog ./storage/head ./storage/wal ./promql/engine ./internal/work
 
 race: integration-tools
 	$(RACEENV) $(GOTEST) -short $(if $(filter file,$(origin PKG)),$(RACE_PACKAGES),$(PKG))

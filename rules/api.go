@@ -295,7 +295,7 @@ func (m *Manager) serveAlerts(w http.ResponseWriter, r *http.Request, t series.T
 func (m *Manager) serveAlertmanagers(w http.ResponseWriter, _ *http.Request, t series.TenantSet) error {
 	var active, dropped []*url.URL
 	if len(t) == 1 && !m.opts.MultiTenant() {
-		active, dropped = m.notifier.alertmanagers(m.opts.Limits(t[0]).Alertmanager)
+		active, dropped = m.notifier.Alertmanagers(m.opts.Limits(t[0]).Alertmanager)
 	}
 	targets := func(urls []*url.URL) []*apiv1.AlertmanagerTarget {
 		list := []*apiv1.AlertmanagerTarget{}

@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"herringbone/internal/work"
+	"herringbone/rules/notify"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
@@ -132,7 +133,7 @@ type Manager struct {
 	view        atomic.Pointer[view]
 	parsed      sync.Map // A cache, from catalog.RuleGroup to *Group, for rows that are newer than view. refresh clears it.
 	metrics     *metrics
-	notifier    *notifier
+	notifier    *notify.Notifier
 	checkpoints *checkpoints
 	senderFor   func(name string) promrules.Sender
 	parsing     *work.FairSemaphore[series.Tenant] // See Manager.parse.
@@ -183,7 +184,7 @@ type view struct {
 // New returns a Manager that does nothing until Run is called.
 func New(o Options, s Settings) (*Manager, error) {
 	m := &Manager{
-		opts: o, runners: map[string]*runner{}, suspended: map[string]*runner{}, notifier: newNotifier(o.Registerer, o.Logger),
+		opts: o, runners: map[string]*runner{}, suspended: map[string]*runner{}, notifier: notify.New(o.Registerer, o.Logger),
 		liveCapacity: newCapacity(o.MaxConcurrency), backgroundCapacity: newCapacity(o.MaxConcurrency / 4),
 		parsing: work.NewFairSemaphore(maxParsing, func(series.Tenant) int64 { return 1 }), senders: senders{log: o.Logger},
 		checking: semaphore.NewWeighted(1), refreshing: semaphore.NewWeighted(1), reporting: semaphore.NewWeighted(1),
@@ -194,18 +195,23 @@ func New(o Options, s Settings) (*Manager, error) {
 	m.checkpoints = &checkpoints{catalog: o.Catalog, checkTenant: m.checkTenant, saving: semaphore.NewWeighted(1), unsaved: map[string]*unsavedCheckpoint{}}
 	m.view.Store(&view{})
 	m.metrics = newMetrics(m)
-	m.senderFor = m.notifier.sender
+	m.senderFor = m.notifier.Sender
 	return m, m.Configure(s)
 }
 
 // Configure applies new settings. Rules that keep their name and labels keep their state.
 func (m *Manager) Configure(s Settings) error {
-	if err := m.notifier.configure(&s); err != nil {
+	sets := map[string]config.AlertingConfig{"": s.Alerting}
+	maps.Copy(sets, s.NamedAlerting)
+	if err := m.notifier.Configure(sets, s.ExternalLabels); err != nil {
 		return err
 	}
 	m.settings.Store(&s)
 	return nil
 }
+
+// HasAlertmanager reports whether a named set of Alertmanagers is configured.
+func (m *Manager) HasAlertmanager(name string) bool { return m.notifier.Has(name) }
 
 // SetFiles replaces only Settings.Files, and reports whether any group has changed. It must not run concurrently with Configure.
 func (m *Manager) SetFiles(groups []*Group) (changed bool) {

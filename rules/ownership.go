@@ -23,7 +23,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	defer m.withdraw(ctx)
 	var loops sync.WaitGroup
 	defer loops.Wait()
-	loops.Go(func() { m.notifier.run(ctx) })
+	loops.Go(func() { m.notifier.Run(ctx) })
 	_, _ = m.refresh(ctx) // The loop below retries, and reports errors.
 	loops.Go(func() {
 		m.every(ctx, pollEvery, "reading rule groups", func(ctx context.Context) error { _, err := m.refresh(ctx); return err })

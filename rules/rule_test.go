@@ -2,21 +2,12 @@ package rules
 
 import (
 	"fmt"
-	"log/slog"
-	"net/http"
-	"net/http/httptest"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/common/model"
-	"github.com/prometheus/prometheus/config"
-	"github.com/prometheus/prometheus/discovery/targetgroup"
 	"github.com/prometheus/prometheus/model/labels"
-	promnotifier "github.com/prometheus/prometheus/notifier"
 	"github.com/prometheus/prometheus/promql"
 
 	"herringbone/storage/series"
@@ -146,36 +137,6 @@ func TestTenantLabelKeepsOriginalValue(t *testing.T) {
 		if got := withTenant(labels.FromStrings(c[0]...), "tenant", "t"); !labels.Equal(got, labels.FromStrings(c[1]...)) {
 			t.Errorf("%v: got %v", c[0], got)
 		}
-	}
-}
-
-func TestDroppedNotificationsAreCounted(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-	defer server.Close()
-	reg := prometheus.NewRegistry()
-	n, err := newNotifier(reg, slog.New(slog.DiscardHandler)).newDestination()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer n.stop()
-	am := config.DefaultAlertmanagerConfig
-	if err := n.sender.ApplyConfig(&config.Config{AlertingConfig: config.AlertingConfig{AlertmanagerConfigs: config.AlertmanagerConfigs{&am}}}); err != nil {
-		t.Fatal(err)
-	}
-	targets := make(chan map[string][]*targetgroup.Group)
-	go n.sender.Run(targets)
-	targets <- map[string][]*targetgroup.Group{"config-0": {{Targets: []model.LabelSet{{model.AddressLabel: model.LabelValue(server.Listener.Addr().String())}}}}}
-	targets <- nil // Received only after the first update has been applied.
-	n.sender.Send(slices.Repeat([]*promnotifier.Alert{{Labels: labels.FromStrings("alertname", "A")}}, queueCapacity+7)...)
-	families, err := reg.Gather()
-	dropped := 0.0
-	for _, f := range families {
-		if f.GetName() == "herringbone_rules_notifications_dropped_total" {
-			dropped = f.GetMetric()[0].GetCounter().GetValue()
-		}
-	}
-	if err != nil || dropped != 7 {
-		t.Errorf("%v dropped alerts, %v", dropped, err)
 	}
 }
 

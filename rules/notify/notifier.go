@@ -1,11 +1,10 @@
-package rules
+package notify
 
 import (
 	"context"
 	"fmt"
 	"io"
 	"log/slog"
-	"maps"
 	"net/http"
 	"net/url"
 	"strings"
@@ -22,7 +21,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	promnotifier "github.com/prometheus/prometheus/notifier"
 	promrules "github.com/prometheus/prometheus/rules"
-	"github.com/prometheus/prometheus/util/strutil"
 
 	"herringbone/internal/instrument"
 	"herringbone/storage/series"
@@ -31,8 +29,8 @@ import (
 // queueCapacity is the number of alerts that can wait for each Alertmanager, as in Prometheus.
 const queueCapacity = 10_000
 
-// notifier delivers alerts to named sets of Alertmanagers. The default set has an empty name.
-type notifier struct {
+// Notifier delivers alerts to named sets of Alertmanagers. The default set has an empty name.
+type Notifier struct {
 	log   *slog.Logger
 	loops sync.WaitGroup
 
@@ -51,9 +49,10 @@ type destination struct {
 	cancel    context.CancelFunc
 }
 
-func newNotifier(reg prometheus.Registerer, log *slog.Logger) *notifier {
+// New returns a Notifier without Alertmanagers.
+func New(reg prometheus.Registerer, log *slog.Logger) *Notifier {
 	f := instrument.New(reg, "herringbone_rules_")
-	n := &notifier{
+	n := &Notifier{
 		destinations: map[string]*destination{},
 		requests:     f.Counter("notification_requests_total", "Total number of alert batches that the node attempted to send to an Alertmanager."),
 		failures:     f.Counter("notification_failures_total", "Total number of batches of alerts that an Alertmanager rejected, or did not receive despite retries."),
@@ -71,7 +70,7 @@ func newNotifier(reg prometheus.Registerer, log *slog.Logger) *notifier {
 	return n
 }
 
-func (n *notifier) newDestination() (*destination, error) {
+func (n *Notifier) newDestination() (*destination, error) {
 	unexposed := prometheus.NewRegistry()
 	metrics, err := discovery.CreateAndRegisterSDMetrics(unexposed)
 	if err != nil {
@@ -88,11 +87,10 @@ func (n *notifier) newDestination() (*destination, error) {
 	}, nil
 }
 
-func (n *notifier) configure(s *Settings) error {
+// Configure replaces the sets of Alertmanagers.
+func (n *Notifier) Configure(wanted map[string]config.AlertingConfig, external labels.Labels) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	wanted := map[string]config.AlertingConfig{"": s.Alerting}
-	maps.Copy(wanted, s.NamedAlerting)
 	for name, c := range wanted {
 		if n.destinations[name] == nil {
 			d, err := n.newDestination()
@@ -103,7 +101,7 @@ func (n *notifier) configure(s *Settings) error {
 				d.start(&n.loops)
 			}
 		}
-		if err := n.destinations[name].configure(s, c); err != nil {
+		if err := n.destinations[name].configure(c, external); err != nil {
 			return err
 		}
 	}
@@ -116,9 +114,9 @@ func (n *notifier) configure(s *Settings) error {
 	return nil
 }
 
-func (d *destination) configure(s *Settings, alerting config.AlertingConfig) error {
+func (d *destination) configure(alerting config.AlertingConfig, external labels.Labels) error {
 	err := d.sender.ApplyConfig(&config.Config{
-		GlobalConfig:   config.GlobalConfig{ExternalLabels: s.ExternalLabels, MetricNameValidationScheme: model.UTF8Validation},
+		GlobalConfig:   config.GlobalConfig{ExternalLabels: external, MetricNameValidationScheme: model.UTF8Validation},
 		AlertingConfig: alerting,
 	})
 	if err != nil {
@@ -141,7 +139,8 @@ func (d *destination) stop() {
 	d.cancel()
 }
 
-func (n *notifier) run(ctx context.Context) {
+// Run discovers Alertmanagers and delivers alerts until ctx ends.
+func (n *Notifier) Run(ctx context.Context) {
 	n.mu.Lock()
 	n.running = true
 	for _, d := range n.destinations {
@@ -159,24 +158,25 @@ func (n *notifier) run(ctx context.Context) {
 }
 
 // destination returns nil for an unknown name. The default set is no substitute, because it may belong to someone else.
-func (n *notifier) destination(name string) *destination {
+func (n *Notifier) destination(name string) *destination {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.destinations[name]
 }
 
-func (n *notifier) alertmanagers(name string) (active, dropped []*url.URL) {
+// Alertmanagers returns the discovered members of a set.
+func (n *Notifier) Alertmanagers(name string) (active, dropped []*url.URL) {
 	if d := n.destination(name); d != nil {
 		return d.sender.Alertmanagers(), d.sender.DroppedAlertmanagers()
 	}
 	return nil, nil
 }
 
-// HasAlertmanager reports whether a named set of Alertmanagers is configured.
-func (m *Manager) HasAlertmanager(name string) bool { return m.notifier.destination(name) != nil }
+// Has reports whether a set is configured.
+func (n *Notifier) Has(name string) bool { return n.destination(name) != nil }
 
-// sender returns nil if a set has no Alertmanager.
-func (n *notifier) sender(name string) promrules.Sender {
+// Sender returns nil if a set has no Alertmanager.
+func (n *Notifier) Sender(name string) promrules.Sender {
 	if d := n.destination(name); d != nil && len(d.sender.Alertmanagers()) > 0 {
 		return d.sender
 	}
@@ -184,7 +184,7 @@ func (n *notifier) sender(name string) promrules.Sender {
 }
 
 // send retries a batch until ctx ends, which happens after the Alertmanager's timeout, or its destination stops running.
-func (n *notifier) send(ctx, running context.Context, client *http.Client, req *http.Request) (*http.Response, error) {
+func (n *Notifier) send(ctx, running context.Context, client *http.Client, req *http.Request) (*http.Response, error) {
 	n.requests.Inc()
 	var last error // Retry returns only the context's error after a timeout.
 	pauses := &backoff.ExponentialBackOff{InitialInterval: 100 * time.Millisecond, Multiplier: 2, MaxInterval: 2 * time.Second}
@@ -216,52 +216,6 @@ func post(ctx context.Context, client *http.Client, req *http.Request) (*http.Re
 		return nil, backoff.Permanent(err)
 	}
 	return nil, err
-}
-
-// notify queues alerts, which it may modify. With multi-tenancy it sets the tenant label, so that a tenant cannot raise or
-// resolve the alerts of another. The caller holds r.state.
-func (r *runner) notify(s *Settings, rule *ruleDefinition, alerts []*promrules.Alert) {
-	if len(alerts) == 0 || r.deleted(r.group) {
-		return
-	}
-	name := r.opts.Limits(r.group.Tenant).Alertmanager
-	sender := r.senderFor(name)
-	if sender == nil {
-		if name != "" || len(s.Alerting.AlertmanagerConfigs) > 0 {
-			r.warn("alerts are not sent, because no Alertmanager was found", "alertmanager", name)
-		}
-		return
-	}
-	if r.opts.MultiTenant() {
-		for _, a := range alerts {
-			a.Labels = withTenant(a.Labels, s.TenantLabel, r.group.Tenant)
-		}
-	}
-	link := s.ExternalURL.String() + strutil.TableLinkForExpression(rule.text)
-	promrules.SendAlerts(linkingSender{sender, link}, "")(context.Background(), "", alerts...)
-}
-
-// linkingSender makes alerts share their generator URL, which contains the whole expression.
-type linkingSender struct {
-	next promrules.Sender
-	link string
-}
-
-// Send implements promrules.Sender.
-func (s linkingSender) Send(alerts ...*promnotifier.Alert) {
-	for _, a := range alerts {
-		a.GeneratorURL = s.link
-	}
-	s.next.Send(alerts...)
-}
-
-// withTenant sets the tenant label. An existing value moves to a label with the prefix exported_, so that alerts stay distinct.
-func withTenant(ls labels.Labels, name string, t series.Tenant) labels.Labels {
-	b := labels.NewBuilder(ls).Set(name, string(t))
-	for ; ls.Has(name); name = model.ExportedLabelPrefix + name {
-		b.Set(model.ExportedLabelPrefix+name, ls.Get(name))
-	}
-	return b.Labels()
 }
 
 // warningsOnly drops the routine messages of Prometheus' packages, which would appear even without any rules.

@@ -1,16 +1,23 @@
-package rules
+package notify
 
 import (
 	"context"
 	"io"
 	"log/slog"
 	"net/http"
+	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/discovery/targetgroup"
+	"github.com/prometheus/prometheus/model/labels"
+	promnotifier "github.com/prometheus/prometheus/notifier"
 )
 
 // scriptedAlertmanager returns its statuses in order, and then repeats the last one.
@@ -52,7 +59,7 @@ func TestNotifierRetries(t *testing.T) {
 					t.Fatal(err)
 				}
 				am := &scriptedAlertmanager{statuses: tt.statuses}
-				n := newNotifier(prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
+				n := New(prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
 				_, err = n.send(batch, running, &http.Client{Transport: am}, req)
 				if (err == nil) != (tt.wantErr == "") || err != nil && !strings.Contains(err.Error(), tt.wantErr) {
 					t.Errorf("got the error %v, want %q", err, tt.wantErr)
@@ -62,5 +69,35 @@ func TestNotifierRetries(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestDroppedNotificationsAreCounted(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer server.Close()
+	reg := prometheus.NewRegistry()
+	n, err := New(reg, slog.New(slog.DiscardHandler)).newDestination()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer n.stop()
+	am := config.DefaultAlertmanagerConfig
+	if err := n.sender.ApplyConfig(&config.Config{AlertingConfig: config.AlertingConfig{AlertmanagerConfigs: config.AlertmanagerConfigs{&am}}}); err != nil {
+		t.Fatal(err)
+	}
+	targets := make(chan map[string][]*targetgroup.Group)
+	go n.sender.Run(targets)
+	targets <- map[string][]*targetgroup.Group{"config-0": {{Targets: []model.LabelSet{{model.AddressLabel: model.LabelValue(server.Listener.Addr().String())}}}}}
+	targets <- nil // Received only after the first update has been applied.
+	n.sender.Send(slices.Repeat([]*promnotifier.Alert{{Labels: labels.FromStrings("alertname", "A")}}, queueCapacity+7)...)
+	families, err := reg.Gather()
+	dropped := 0.0
+	for _, f := range families {
+		if f.GetName() == "herringbone_rules_notifications_dropped_total" {
+			dropped = f.GetMetric()[0].GetCounter().GetValue()
+		}
+	}
+	if err != nil || dropped != 7 {
+		t.Errorf("%v dropped alerts, %v", dropped, err)
 	}
 }

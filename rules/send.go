@@ -1,0 +1,59 @@
+package rules
+
+import (
+	"context"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+	promnotifier "github.com/prometheus/prometheus/notifier"
+	promrules "github.com/prometheus/prometheus/rules"
+	"github.com/prometheus/prometheus/util/strutil"
+
+	"herringbone/storage/series"
+)
+
+// notify queues alerts, which it may modify. With multi-tenancy it sets the tenant label, so that a tenant cannot raise or
+// resolve the alerts of another. The caller holds r.state.
+func (r *runner) notify(s *Settings, rule *ruleDefinition, alerts []*promrules.Alert) {
+	if len(alerts) == 0 || r.deleted(r.group) {
+		return
+	}
+	name := r.opts.Limits(r.group.Tenant).Alertmanager
+	sender := r.senderFor(name)
+	if sender == nil {
+		if name != "" || len(s.Alerting.AlertmanagerConfigs) > 0 {
+			r.warn("alerts are not sent, because no Alertmanager was found", "alertmanager", name)
+		}
+		return
+	}
+	if r.opts.MultiTenant() {
+		for _, a := range alerts {
+			a.Labels = withTenant(a.Labels, s.TenantLabel, r.group.Tenant)
+		}
+	}
+	link := s.ExternalURL.String() + strutil.TableLinkForExpression(rule.text)
+	promrules.SendAlerts(linkingSender{sender, link}, "")(context.Background(), "", alerts...)
+}
+
+// linkingSender makes alerts share their generator URL, which contains the whole expression.
+type linkingSender struct {
+	next promrules.Sender
+	link string
+}
+
+// Send implements promrules.Sender.
+func (s linkingSender) Send(alerts ...*promnotifier.Alert) {
+	for _, a := range alerts {
+		a.GeneratorURL = s.link
+	}
+	s.next.Send(alerts...)
+}
+
+// withTenant sets the tenant label. An existing value moves to a label with the prefix exported_, so that alerts stay distinct.
+func withTenant(ls labels.Labels, name string, t series.Tenant) labels.Labels {
+	b := labels.NewBuilder(ls).Set(name, string(t))
+	for ; ls.Has(name); name = model.ExportedLabelPrefix + name {
+		b.Set(model.ExportedLabelPrefix+name, ls.Get(name))
+	}
+	return b.Labels()
+}
