@@ -16,7 +16,7 @@ import (
 	"herringbone/adapter/node"
 	"herringbone/adapter/server"
 	"herringbone/internal/human"
-	"herringbone/rules"
+	"herringbone/rules/spec"
 	"herringbone/storage"
 )
 
@@ -43,7 +43,7 @@ func checkConfig(ctx context.Context, cli *commandLine, stdout io.Writer) error 
 	if err != nil {
 		return err
 	}
-	warnings := append(cfg.Warnings(), rules.IgnoredSettings(ruleSet.Groups...)...)
+	warnings := append(cfg.Warnings(), spec.IgnoredSettings(ruleSet.Groups...)...)
 	for _, text := range node.DiskWarnings(cfg, cli.DataDir) {
 		warnings = append(warnings, text+" (set --data.dir if the node uses another directory)")
 	}

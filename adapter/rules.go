@@ -16,6 +16,7 @@ import (
 	"herringbone/adapter/terminal"
 	"herringbone/adapter/transfer"
 	"herringbone/rules"
+	"herringbone/rules/spec"
 	"herringbone/storage/series"
 )
 
@@ -45,7 +46,7 @@ func (c *ruleCommands) runCheck(cfg config.Config, out io.Writer) error {
 	if len(patterns) == 0 {
 		patterns = cfg.RuleFiles
 	}
-	paths, err := rules.MatchFiles(patterns)
+	paths, err := spec.MatchFiles(patterns)
 	if err != nil {
 		return err
 	}
@@ -54,13 +55,13 @@ func (c *ruleCommands) runCheck(cfg config.Config, out io.Writer) error {
 	}
 	var result error
 	for _, path := range paths {
-		groups, err := rules.LoadFile(path, series.DefaultTenant, cfg.Query.Options().Parser())
+		groups, err := spec.LoadFile(path, series.DefaultTenant, cfg.Query.Options().Parser())
 		if err != nil {
 			fmt.Fprintf(os.Stderr, "FAILED: %v\n", err)
 			result = errReported
 			continue
 		}
-		for _, warning := range rules.IgnoredSettings(groups...) {
+		for _, warning := range spec.IgnoredSettings(groups...) {
 			fmt.Fprintln(out, "WARNING:", warning)
 		}
 		n := 0
@@ -74,16 +75,16 @@ func (c *ruleCommands) runCheck(cfg config.Config, out io.Writer) error {
 
 // selectRules returns the recording rules to backfill, in dependency order.
 func (c *ruleCommands) selectRules(cfg config.Config) (list []transfer.BackfillRule, err error) {
-	var all []*rules.Group
+	var all []*spec.Group
 	for _, path := range c.files {
-		groups, err := rules.LoadFile(path, series.DefaultTenant, cfg.Query.Options().Parser())
+		groups, err := spec.LoadFile(path, series.DefaultTenant, cfg.Query.Options().Parser())
 		if err != nil {
 			return nil, err
 		}
 		all = append(all, groups...)
 	}
 	found := map[string]bool{}
-	rules.VisitInBackfillOrder(all, func(g *rules.Group, i int) {
+	rules.VisitInBackfillOrder(all, func(g *spec.Group, i int) {
 		if name := g.Rules[i].Record; len(c.records) == 0 || slices.Contains(c.records, name) {
 			list, found[name] = append(list, transfer.BackfillRule{Group: g, Index: i}), true
 		}

@@ -13,7 +13,7 @@ import (
 
 	"herringbone/bench/workload"
 	"herringbone/promql"
-	"herringbone/rules"
+	"herringbone/rules/spec"
 	"herringbone/storage/series"
 )
 
@@ -102,7 +102,7 @@ func readViews(paths []string) (views []suiteView, err error) {
 
 // readRules returns an instant query for each rule in a file.
 func readRules(path string) (d dashboard, err error) {
-	groups, err := rules.LoadFile(path, series.DefaultTenant, promql.DefaultOptions().Parser())
+	groups, err := spec.LoadFile(path, series.DefaultTenant, promql.DefaultOptions().Parser())
 	if err != nil {
 		return d, err
 	}

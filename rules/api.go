@@ -14,6 +14,7 @@ import (
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"herringbone/internal/envelope"
+	"herringbone/rules/spec"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
 )
@@ -65,16 +66,16 @@ func respond(w http.ResponseWriter, code int, data any) error {
 }
 
 // states returns the latest checkpoints of groups, whichever node evaluates them.
-func (m *Manager) states(ctx context.Context, groups []*Group) (map[string]*checkpoint, error) {
+func (m *Manager) states(ctx context.Context, groups []*spec.Group) (map[string]*checkpoint, error) {
 	own := map[string]*checkpoint{}
-	var others []*Group
+	var others []*spec.Group
 	m.mu.Lock()
 	for _, g := range groups {
-		if r := m.runners[g.id]; r != nil && r.group.deletion == g.deletion {
+		if r := m.runners[g.ID]; r != nil && r.group.Deletion == g.Deletion {
 			if c := r.latest.Load(); c != nil {
 				current := *c
 				current.Definition = "" // This node's version takes effect at the next slot.
-				own[g.id] = &current
+				own[g.ID] = &current
 			}
 		} else {
 			others = append(others, g)
@@ -86,6 +87,14 @@ func (m *Manager) states(ctx context.Context, groups []*Group) (map[string]*chec
 		own[id] = c
 	}
 	return own, err
+}
+
+// evaluated returns the version of a group that a checkpoint, which may be nil, belongs to.
+func evaluated(g *spec.Group, c *checkpoint) *spec.Group {
+	if c == nil || c.Definition == "" || c.Definition == g.Definition() {
+		return g
+	}
+	return g.WithDefinition(c.Definition)
 }
 
 // ruleFilter holds the parameters of /api/v1/rules.
@@ -120,29 +129,29 @@ func (f *ruleFilter) allows(param, value string) bool {
 	return len(f.Values[param]) == 0 || slices.Contains(f.Values[param], value)
 }
 
-func (f *ruleFilter) matches(d ruleDefinition) bool {
-	if !f.allows("rule_name[]", d.name()) || f.kind == "alert" && d.Alert == "" || f.kind == "record" && d.Record == "" {
+func (f *ruleFilter) matches(d spec.RuleDefinition) bool {
+	if !f.allows("rule_name[]", d.Name()) || f.kind == "alert" && d.Alert == "" || f.kind == "record" && d.Record == "" {
 		return false
 	}
 	return len(f.selectors) == 0 || slices.ContainsFunc(f.selectors, func(selector []*labels.Matcher) bool {
-		return !slices.ContainsFunc(selector, func(m *labels.Matcher) bool { return !m.Matches(d.labels.Get(m.Name)) })
+		return !slices.ContainsFunc(selector, func(m *labels.Matcher) bool { return !m.Matches(d.LabelSet.Get(m.Name)) })
 	})
 }
 
 // page returns the groups to list, and the token for the next page.
-func (f *ruleFilter) page(groups []*Group) (page []*Group, next string, err error) {
+func (f *ruleFilter) page(groups []*spec.Group) (page []*spec.Group, next string, err error) {
 	if token := f.Get("group_next_token"); token != "" {
-		i := slices.IndexFunc(groups, func(g *Group) bool { return g.id == token })
+		i := slices.IndexFunc(groups, func(g *spec.Group) bool { return g.ID == token })
 		if i < 0 {
 			return nil, "", series.Errorf(series.ErrInvalid, "invalid parameter \"group_next_token\": the rule groups may have changed")
 		}
 		groups = groups[i:]
 	}
-	groups = slices.DeleteFunc(groups, func(g *Group) bool {
-		return !f.allows("file[]", g.Namespace) || !f.allows("rule_group[]", g.Name) || !slices.ContainsFunc(g.rules, f.matches)
+	groups = slices.DeleteFunc(groups, func(g *spec.Group) bool {
+		return !f.allows("file[]", g.Namespace) || !f.allows("rule_group[]", g.Name) || !slices.ContainsFunc(g.ParsedRules, f.matches)
 	})
 	if f.limit > 0 && len(groups) > f.limit {
-		return groups[:f.limit], groups[f.limit].id, nil
+		return groups[:f.limit], groups[f.limit].ID, nil
 	}
 	return groups, "", nil
 }
@@ -165,16 +174,16 @@ func (m *Manager) serveRules(w http.ResponseWriter, r *http.Request, t series.Te
 		return err
 	}
 	for _, local := range groups {
-		c := cmp.Or(states[local.id], &checkpoint{})
-		g := local.evaluated(c)
+		c := cmp.Or(states[local.ID], &checkpoint{})
+		g := evaluated(local, c)
 		out := &apiv1.RuleGroup{
-			Name: g.Name, File: g.Namespace, Interval: g.schedule(m.settings.Load()).interval.Seconds(), Limit: g.Limit,
+			Name: g.Name, File: g.Namespace, Interval: g.Schedule(m.settings.Load()).Interval.Seconds(), Limit: g.Limit,
 			EvaluationTime: c.Duration.Seconds(), LastEvaluation: c.Started, Rules: []apiv1.Rule{},
 		}
 		saved, warnings := c.byKey(), m.groupWarnings(g)
-		for _, d := range g.rules {
+		for _, d := range g.ParsedRules {
 			if f.matches(d) {
-				s := saved[d.key]
+				s := saved[d.Key]
 				s.Warnings = slices.Concat(s.Warnings, warnings)
 				if g != local {
 					s.Warnings = append(s.Warnings, "this is the definition that was last evaluated, but this node's rule file differs: reload all nodes with the same files")
@@ -208,7 +217,7 @@ type tenantAlert struct {
 }
 
 // shownTenant returns the tenant of a group, or nothing without multi-tenancy.
-func (m *Manager) shownTenant(g *Group) series.Tenant {
+func (m *Manager) shownTenant(g *spec.Group) series.Tenant {
 	if !m.opts.MultiTenant() {
 		return ""
 	}
@@ -226,7 +235,7 @@ type alertingRule struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-func describeRule(d *ruleDefinition, s savedRule, excludeAlerts bool) apiv1.Rule {
+func describeRule(d *spec.RuleDefinition, s savedRule, excludeAlerts bool) apiv1.Rule {
 	health, state := promrules.HealthGood, promrules.StateInactive
 	if s.Started.IsZero() {
 		health, state = promrules.HealthUnknown, promrules.StateUnknown
@@ -235,7 +244,7 @@ func describeRule(d *ruleDefinition, s savedRule, excludeAlerts bool) apiv1.Rule
 	}
 	if d.Record != "" {
 		return recordingRule{apiv1.RecordingRule{
-			Type: "recording", Name: d.Record, Query: d.text, Labels: d.labels,
+			Type: "recording", Name: d.Record, Query: d.Text, Labels: d.LabelSet,
 			Health: health, LastError: redact(s.Error), EvaluationTime: s.Duration.Seconds(), LastEvaluation: s.Started,
 		}, s.Warnings}
 	}
@@ -243,7 +252,7 @@ func describeRule(d *ruleDefinition, s savedRule, excludeAlerts bool) apiv1.Rule
 		state = max(state, s.Alerts[i].state())
 	}
 	out := apiv1.AlertingRule{
-		Type: "alerting", Name: d.Alert, Query: d.text, Labels: d.labels, Annotations: d.annotations, State: state.String(),
+		Type: "alerting", Name: d.Alert, Query: d.Text, Labels: d.LabelSet, Annotations: d.AnnotationSet, State: state.String(),
 		Duration: seconds(d.For), KeepFiringFor: seconds(d.KeepFiringFor),
 		Health: health, LastError: redact(s.Error), EvaluationTime: s.Duration.Seconds(), LastEvaluation: s.Started,
 	}
@@ -281,9 +290,9 @@ func (m *Manager) serveAlerts(w http.ResponseWriter, r *http.Request, t series.T
 	}
 	res := alertDiscovery{Alerts: []tenantAlert{}}
 	for _, g := range groups {
-		saved := states[g.id].byKey()
-		for _, d := range g.evaluated(states[g.id]).rules {
-			for _, a := range activeAlerts(saved[d.key].Alerts) {
+		saved := states[g.ID].byKey()
+		for _, d := range evaluated(g, states[g.ID]).ParsedRules {
+			for _, a := range activeAlerts(saved[d.Key].Alerts) {
 				res.Alerts = append(res.Alerts, tenantAlert{a, m.shownTenant(g)})
 			}
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"herringbone/rules/spec"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
 )
@@ -58,7 +59,7 @@ func TestHungDiskAndRemovedGroup(t *testing.T) {
 		time.Sleep(3 * time.Minute)
 		victim := slices.MaxFunc(s.nodes, func(a, b *Manager) int { return len(a.runningSlots()) - len(b.runningSlots()) })
 		groups, running := slices.Clone(victim.settings.Load().Files), victim.runningSlots()
-		removed := slices.IndexFunc(groups, func(g *Group) bool { _, runs := running[g.id]; return runs })
+		removed := slices.IndexFunc(groups, func(g *spec.Group) bool { _, runs := running[g.ID]; return runs })
 		defer s.hangDisk(slices.Index(s.nodes, victim))()
 		victim.SetFiles(slices.Delete(groups, removed, removed+1))
 		time.Sleep(2 * hungAfter)
@@ -164,7 +165,7 @@ func TestBlockedHandoverEndsClaims(t *testing.T) {
 		defer thaw()
 		s.change(func() { s.conditions[0].hungLoads = s.conditions[0].hungDisk })
 		groups, added := s.nodes[0].settings.Load().Files, settingsWith(t, oneRule).Files
-		added[0].fromFile = true // Only this node has the group, and it blocks while starting it.
+		added[0].FromFile = true // Only this node has the group, and it blocks while starting it.
 		s.nodes[0].SetFiles(slices.Concat(groups, added))
 		time.Sleep(time.Minute)
 		if n := len(s.nodes[1].runningSlots()); n != outageGroups || owned == 0 {

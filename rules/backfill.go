@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"herringbone/rules/spec"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
@@ -34,18 +35,18 @@ type Backfilled struct {
 
 // VisitInBackfillOrder calls visit once for each recording rule, after the rules that it reads, unless they form a cycle.
 // A cycle within a group keeps the order of the group.
-func VisitInBackfillOrder(groups []*Group, visit func(g *Group, index int)) {
-	v, seen := &view{groups: groups}, map[*ruleDefinition]bool{}
-	var walk func(*Group, int)
-	walk = func(g *Group, i int) {
-		d := &g.rules[i]
+func VisitInBackfillOrder(groups []*spec.Group, visit func(g *spec.Group, index int)) {
+	v, seen := &view{groups: groups}, map[*spec.RuleDefinition]bool{}
+	var walk func(*spec.Group, int)
+	walk = func(g *spec.Group, i int) {
+		d := &g.ParsedRules[i]
 		if d.Record == "" || seen[d] {
 			return
 		}
 		seen[d] = true
-		inputs := d.inputs(v.writersIn(g.Tenant))
+		inputs := findInputs(d, v.writersIn(g.Tenant))
 		slices.SortFunc(inputs, func(a, b input) int { // An interrupted run only continues if the order is the same.
-			return cmp.Or(cmp.Compare(a.group.id, b.group.id), cmp.Compare(a.index, b.index))
+			return cmp.Or(cmp.Compare(a.group.ID, b.group.ID), cmp.Compare(a.index, b.index))
 		})
 		self := func(in input) bool { return in.group == g && in.index == i }
 		for _, in := range inputs {
@@ -56,7 +57,7 @@ func VisitInBackfillOrder(groups []*Group, visit func(g *Group, index int)) {
 		visit(g, i)
 	}
 	for _, g := range groups {
-		for i := range g.rules {
+		for i := range g.ParsedRules {
 			walk(g, i)
 		}
 	}
@@ -65,7 +66,7 @@ func VisitInBackfillOrder(groups []*Group, visit func(g *Group, index int)) {
 // backfill computes consecutive evaluations of one recording rule.
 type backfill struct {
 	*Manager
-	group *Group
+	group *spec.Group
 	rule  *rule
 	out   *output
 	total int
@@ -91,42 +92,43 @@ func (m *Manager) serveBackfill(w http.ResponseWriter, r *http.Request, t series
 	if err != nil {
 		return err
 	}
-	if n["rule"] >= int64(len(g.rules)) || g.rules[n["rule"]].Record == "" {
+	if n["rule"] >= int64(len(g.ParsedRules)) || g.ParsedRules[n["rule"]].Record == "" {
 		return series.Errorf(series.ErrInvalid, "invalid parameter \"rule\": must be the index of a recording rule in the group")
 	}
 	groups, err := m.groupsOf(r.Context(), t)
 	if err != nil {
 		return err
 	}
-	g.deletion = m.opts.Deletions()[t]
-	g.identify(groups, g.rules[n["rule"]].key)
-	b := &backfill{Manager: m, group: g, rule: newRule(&g.rules[n["rule"]]), out: newOutput(), end: time.UnixMilli(n["end"])}
-	sc := g.schedule(m.settings.Load())
+	g = identify(g.WithDeletion(m.opts.Deletions()[t]), groups, g.ParsedRules[n["rule"]].Key)
+	b := &backfill{Manager: m, group: g, rule: newRule(&g.ParsedRules[n["rule"]]), out: newOutput(), end: time.UnixMilli(n["end"])}
+	sc := g.Schedule(m.settings.Load())
 	// A year is added and subtracted so that the arithmetic also holds in the first interval after 1970.
-	shift := (365*24*time.Hour/sc.interval + 1) * sc.interval
-	first := sc.after(time.UnixMilli(n["start"]).Add(sc.offset).Add(shift - 1)).Add(-shift).Add(-sc.offset).Truncate(time.Millisecond)
+	shift := (365*24*time.Hour/sc.Interval + 1) * sc.Interval
+	first := sc.After(time.UnixMilli(n["start"]).Add(sc.Offset).Add(shift - 1)).Add(-shift).Add(-sc.Offset).Truncate(time.Millisecond)
 	if end := time.UnixMilli(n["end"]); !first.After(end) {
-		steps := min(max(n["steps"], 1), int64(end.Sub(first)/sc.interval)+1)
-		err := b.run(aggregate.WithBackfill(r.Context(), sc.interval), first, int(steps), sc.interval)
+		steps := min(max(n["steps"], 1), int64(end.Sub(first)/sc.Interval)+1)
+		err := b.run(aggregate.WithBackfill(r.Context(), sc.Interval), first, int(steps), sc.Interval)
 		if partial := b.stored > 0 && temporary(err); err != nil && !partial {
 			return err
 		}
 	}
-	return respond(w, http.StatusOK, Backfilled{Next: first.UnixMilli() + int64(b.stored)*sc.interval.Milliseconds(), Samples: b.total, Warnings: b.rule.warnings})
+	return respond(w, http.StatusOK, Backfilled{Next: first.UnixMilli() + int64(b.stored)*sc.Interval.Milliseconds(), Samples: b.total, Warnings: b.rule.warnings})
 }
 
-// identify gives a group the timestamps of the running group that has the same name and rule, even if the path of its file
+// identify returns a group with the timestamps of the running group that has the same name and rule, even if the path of its file
 // is spelled differently. Otherwise, backfilled and evaluated samples would be interleaved.
-func (g *Group) identify(running []*Group, key string) {
-	i := slices.IndexFunc(running, func(o *Group) bool { return o.Name == g.Name && o.Namespace == g.Namespace })
+func identify(g *spec.Group, running []*spec.Group, key string) *spec.Group {
+	i := slices.IndexFunc(running, func(o *spec.Group) bool { return o.Name == g.Name && o.Namespace == g.Namespace })
 	if i < 0 {
-		i = slices.IndexFunc(running, func(o *Group) bool {
-			return o.Name == g.Name && slices.ContainsFunc(o.rules, func(d ruleDefinition) bool { return d.key == key })
+		i = slices.IndexFunc(running, func(o *spec.Group) bool {
+			return o.Name == g.Name && slices.ContainsFunc(o.ParsedRules, func(d spec.RuleDefinition) bool { return d.Key == key })
 		})
 	}
-	if g.fromFile = true; i >= 0 {
-		g.fromFile, g.Namespace = running[i].fromFile, running[i].Namespace
+	own := *g
+	if own.FromFile = true; i >= 0 {
+		own.FromFile, own.Namespace = running[i].FromFile, running[i].Namespace
 	}
+	return &own
 }
 
 // run also evaluates the step before first, to find the series that end at first.
@@ -153,12 +155,12 @@ func (b *backfill) run(ctx context.Context, first time.Time, steps int, step tim
 		return b.queryRange(ctx, before, steps, step, record)
 	}
 	for i := range steps + 1 {
-		if b.out.blocks(b.rule.ruleDefinition) {
+		if b.out.blocks(b.rule.RuleDefinition) {
 			if err := b.write(ctx); err != nil {
 				return err
 			}
 		}
-		v, err := b.instantQuery(b.group, b.rule)(ctx, b.rule.text, before.Add(time.Duration(i)*step))
+		v, err := b.instantQuery(b.group, b.rule)(ctx, b.rule.Text, before.Add(time.Duration(i)*step))
 		if err != nil {
 			return queryError(err)
 		}
@@ -172,13 +174,13 @@ func (b *backfill) run(ctx context.Context, first time.Time, steps int, step tim
 // needsInstantQueries reports whether a range query could give other results, because the rule may read its own output or
 // refers to the range of the query.
 func (b *backfill) needsInstantQueries() bool {
-	return b.rule.usesRange || b.rule.reads(func(metric string) bool { return metric == b.rule.Record })
+	return b.rule.UsesRange || b.rule.Reads(func(metric string) bool { return metric == b.rule.Record })
 }
 
 // queryRange calls record for each step of a range query, while the query's memory is still reserved.
 func (b *backfill) queryRange(ctx context.Context, start time.Time, steps int, step time.Duration, record func(int, promql.Vector) error) error {
 	var failed error
-	err := b.opts.Engine()(b.group.asSource(ctx), b.group.Tenant, b.rule.text, start, start.Add(time.Duration(steps)*step), step, func(v parser.Value, warnings annotations.Annotations) error {
+	err := b.opts.Engine()(b.group.AsSource(ctx), b.group.Tenant, b.rule.Text, start, start.Add(time.Duration(steps)*step), step, func(v parser.Value, warnings annotations.Annotations) error {
 		b.rule.noteWarnings(warnings)
 		matrix, ok := v.(promql.Matrix)
 		if !ok {

@@ -63,7 +63,7 @@ func timesBySeries(batch *series.Batch) (map[string][]int64, series.Query) {
 // outputMatchers select the series that the rule may write.
 func (b *backfill) outputMatchers() []*labels.Matcher {
 	matchers := []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, labels.MetricName, b.rule.Record)}
-	b.rule.labels.Range(func(l labels.Label) {
+	b.rule.LabelSet.Range(func(l labels.Label) {
 		matchers = append(matchers, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value))
 	})
 	return matchers

@@ -25,13 +25,13 @@ func (r *runner) runBackground(ctx context.Context) {
 func (r *runner) prepareBackground(ctx context.Context) (pause time.Duration) {
 	h := r.horizon()
 	rounds := repairRounds(r.group.Tenant)
-	pause = min(rounds.after(h.now).Sub(h.now), time.Minute) // The clock may change.
+	pause = min(rounds.After(h.now).Sub(h.now), time.Minute) // The clock may change.
 	changed := false
 	r.state.Lock()
 	for _, st := range r.rules {
 		r.skipExpired(st, h)
 		before := st.repair
-		r.updateRepair(st, h, rounds.atOrBefore(h.now))
+		r.updateRepair(st, h, rounds.AtOrBefore(h.now))
 		changed = changed || st.repair != before
 		if st.repair.active() {
 			pause = min(pause, pollEvery)

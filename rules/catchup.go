@@ -7,6 +7,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 	promrules "github.com/prometheus/prometheus/rules"
+
+	"herringbone/rules/spec"
 )
 
 // The catch-up lane evaluates the slots that the live lane has skipped, or has evaluated while an input had a gap. It
@@ -36,17 +38,17 @@ func (r *runner) catchUpEnd(st *ruleState, h horizon) time.Time {
 	if skipsToPresent || nextLive.After(h.arrived) {
 		nextLive = h.arrived
 	}
-	return later(st.Last, nextLive.Add(-r.schedule.interval))
+	return later(st.Last, nextLive.Add(-r.schedule.Interval))
 }
 
 // skipExpired gives up the slots of a rule that are older than MaxCatchUp. The caller holds r.state.
 func (r *runner) skipExpired(st *ruleState, h horizon) {
-	expired := earlier(r.schedule.atOrBefore(h.now.Add(-h.MaxCatchUp)), r.catchUpEnd(st, h))
+	expired := earlier(r.schedule.AtOrBefore(h.now.Add(-h.MaxCatchUp)), r.catchUpEnd(st, h))
 	if st.catchUp.busy || !expired.After(st.Filled) {
 		return
 	}
 	uncounted := later(st.Filled, r.missedUntil) // Each slot is counted once per group.
-	if missed := expired.Sub(uncounted) / r.schedule.interval; missed > 0 {
+	if missed := expired.Sub(uncounted) / r.schedule.Interval; missed > 0 {
 		r.missedUntil = expired
 		r.counters.missed.add(float64(missed))
 		r.warn("skipping rule evaluations that are older than rules.max_catch_up", "skipped", int64(missed))
@@ -70,7 +72,7 @@ func (r *runner) closeGap(st *ruleState) {
 }
 
 func (r *runner) dueCatchUp(st *ruleState, h horizon) bool {
-	slot := r.schedule.after(st.Filled)
+	slot := r.schedule.After(st.Filled)
 	return st.catchUp.idle(h.now) && !slot.After(r.catchUpEnd(st, h)) && !slot.After(h.arrived) && !r.liveIsQueued()
 }
 
@@ -78,7 +80,7 @@ func (r *runner) planCatchUp(st *ruleState, h horizon, inputs sources) *task {
 	if !r.dueCatchUp(st, h) { // The live lane may have moved on while the inputs were read.
 		return nil
 	}
-	slot := r.schedule.after(st.Filled)
+	slot := r.schedule.After(st.Filled)
 	if st.Record != "" && !inputs.complete(slot) {
 		return nil
 	}
@@ -111,8 +113,8 @@ func alertSamples(alerts []savedAlert, slot time.Time) (v promql.Vector) {
 			state = promrules.StatePending
 		}
 		v = append(v,
-			promql.Sample{Metric: b.Set(labels.MetricName, forStateMetric).Labels(), F: float64(a.ActiveAt.Unix())},
-			promql.Sample{Metric: b.Set(labels.MetricName, alertsMetric).Set("alertstate", state.String()).Labels(), F: 1})
+			promql.Sample{Metric: b.Set(labels.MetricName, spec.ForStateMetric).Labels(), F: float64(a.ActiveAt.Unix())},
+			promql.Sample{Metric: b.Set(labels.MetricName, spec.AlertsMetric).Set("alertstate", state.String()).Labels(), F: 1})
 	}
 	return v
 }
@@ -127,7 +129,7 @@ func (r *runner) endUnknownSeries(b *batch, t *task) {
 	if known == nil {
 		known = t.rule.written
 	}
-	b.markStale(seriesOf(t.samples), known, r.schedule.after(t.slot).Add(-r.schedule.offset).UnixMilli())
+	b.markStale(seriesOf(t.samples), known, r.schedule.After(t.slot).Add(-r.schedule.Offset).UnixMilli())
 }
 
 func (r *runner) settleCatchUp(t *task) {

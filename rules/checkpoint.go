@@ -15,6 +15,7 @@ import (
 	promrules "github.com/prometheus/prometheus/rules"
 	"golang.org/x/sync/semaphore"
 
+	"herringbone/rules/spec"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
@@ -82,9 +83,9 @@ func (a *savedAlert) alert() promrules.Alert {
 }
 
 func (r *rule) save() savedRule {
-	s := savedRule{Key: r.key, Started: r.started, Duration: r.duration, Warnings: r.warnings}
+	s := savedRule{Key: r.Key, Started: r.started, Duration: r.duration, Warnings: r.warnings}
 	if r.err != nil {
-		s.Error = shorten(r.err).Error()
+		s.Error = spec.Shorten(r.err).Error()
 	}
 	if r.alerting == nil {
 		return s
@@ -126,7 +127,7 @@ func (c *checkpoint) byKey() map[string]savedRule {
 // checkpoints writes checkpoints to the catalog in batches. It is safe for concurrent use.
 type checkpoints struct {
 	catalog     Catalog
-	checkTenant func(context.Context, *Group) error
+	checkTenant func(context.Context, *spec.Group) error
 	saving      *semaphore.Weighted // Held while the catalog is written.
 
 	mu      sync.Mutex
@@ -134,14 +135,14 @@ type checkpoints struct {
 }
 
 type unsavedCheckpoint struct {
-	group *Group
+	group *spec.Group
 	state *checkpoint // nil deletes the checkpoint.
 }
 
-func (s *checkpoints) put(g *Group, c *checkpoint) {
+func (s *checkpoints) put(g *spec.Group, c *checkpoint) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.unsaved[g.id] = &unsavedCheckpoint{g, c}
+	s.unsaved[g.ID] = &unsavedCheckpoint{g, c}
 }
 
 // discard ensures that no checkpoint of a tenant that was put earlier is written later.
@@ -228,10 +229,10 @@ func (s *checkpoints) remove(id string, u *unsavedCheckpoint) {
 }
 
 // load returns the latest checkpoints of the groups that have one, and the groups whose checkpoint is unreadable.
-func (s *checkpoints) load(ctx context.Context, groups []*Group) (found map[string]*checkpoint, unreadable []*Group, err error) {
+func (s *checkpoints) load(ctx context.Context, groups []*spec.Group) (found map[string]*checkpoint, unreadable []*spec.Group, err error) {
 	ids := make([]string, len(groups))
 	for i, g := range groups {
-		ids[i] = g.id
+		ids[i] = g.ID
 	}
 	unsaved := s.pending()
 	rows, err := s.catalog.RuleCheckpoints(ctx, ids)
@@ -240,16 +241,16 @@ func (s *checkpoints) load(ctx context.Context, groups []*Group) (found map[stri
 	}
 	found = map[string]*checkpoint{}
 	for _, g := range groups {
-		row, exists := rows[g.id]
+		row, exists := rows[g.ID]
 		c := new(checkpoint)
-		switch u := unsaved[g.id]; {
-		case u != nil && u.group.deletion == g.deletion && (u.state == nil || u.state.Slot.UnixMilli() >= row.Slot):
-			found[g.id] = u.state
+		switch u := unsaved[g.ID]; {
+		case u != nil && u.group.Deletion == g.Deletion && (u.state == nil || u.state.Slot.UnixMilli() >= row.Slot):
+			found[g.ID] = u.state
 		case !exists:
 		case json.Unmarshal([]byte(row.State), c) != nil || c.Format != checkpointFormat:
 			unreadable = append(unreadable, g)
 		default:
-			found[g.id] = c
+			found[g.ID] = c
 		}
 	}
 	return found, unreadable, nil

@@ -16,31 +16,17 @@ import (
 
 	"herringbone/internal/envelope"
 	"herringbone/internal/human"
+	"herringbone/rules/spec"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
 
-// Limits for groups that arrive through the API.
+// Limits for groups that arrive through the API, besides those of package spec.
 const (
-	maxGroupBytes    = 1 << 20
-	maxExpandedBytes = 2 << 20
-	maxTenantBytes   = 32 << 20 // The sum of Group.size over the stored groups.
-	maxTemplateBytes = 16 << 10
-	maxNameBytes     = 255
-	maxRuleNameBytes = 1 << 10
-	maxYAMLKeys      = 256 // Per mapping.
-	maxYAMLDepth     = 32
-	maxParsing       = 2  // The number of groups that are parsed at the same time.
-	maxProblems      = 20 // Validation stops after this many errors.
-	minInterval      = time.Second
-)
-
-// What Group.size adds to the text.
-const (
-	groupOverhead   = 4 << 10
-	ruleOverhead    = 256
-	labelOverhead   = 16
-	matcherOverhead = 64
+	maxGroupBytes  = 1 << 20
+	maxTenantBytes = 32 << 20 // The sum of Group.size over the stored groups.
+	maxParsing     = 2        // The number of groups that are parsed at the same time.
+	minInterval    = time.Second
 )
 
 type httpError struct {
@@ -77,11 +63,11 @@ func (m *Manager) serveDefinitions(w http.ResponseWriter, r *http.Request, t ser
 	if err != nil {
 		return err
 	}
-	namespace, found := r.PathValue("namespace"), map[yamlString][]yamlGroup{}
+	namespace, found := r.PathValue("namespace"), map[spec.YAMLString][]spec.YAMLGroup{}
 	for _, g := range groups {
 		if namespace == "" || g.Namespace == namespace {
-			key := yamlString(g.Namespace)
-			found[key] = append(found[key], encodable(&g.RuleGroup))
+			key := spec.YAMLString(g.Namespace)
+			found[key] = append(found[key], spec.Encodable(&g.RuleGroup))
 		}
 	}
 	if len(found) == 0 && namespace != "" {
@@ -97,13 +83,13 @@ func (m *Manager) serveDefinition(w http.ResponseWriter, r *http.Request, t seri
 	}
 	for _, g := range groups {
 		if g.Namespace == r.PathValue("namespace") && g.Name == r.PathValue("group") {
-			return writeYAML(w, encodable(&g.RuleGroup))
+			return writeYAML(w, spec.Encodable(&g.RuleGroup))
 		}
 	}
 	return errNoGroup
 }
 
-func (m *Manager) readGroup(w http.ResponseWriter, r *http.Request, t series.Tenant, namespace string) (*Group, error) {
+func (m *Manager) readGroup(w http.ResponseWriter, r *http.Request, t series.Tenant, namespace string) (*spec.Group, error) {
 	text, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxGroupBytes))
 	if err != nil {
 		return nil, series.Errorf(series.ErrInvalid, "read the rule group (at most 1 MiB): %w", err)
@@ -112,12 +98,12 @@ func (m *Manager) readGroup(w http.ResponseWriter, r *http.Request, t series.Ten
 }
 
 // parse parses a group for a request. Requests take turns, because parsing needs far more memory than the text.
-func (m *Manager) parse(ctx context.Context, text []byte, t series.Tenant, namespace string, p parser.Parser) (*Group, error) {
+func (m *Manager) parse(ctx context.Context, text []byte, t series.Tenant, namespace string, p parser.Parser) (*spec.Group, error) {
 	if err := m.parsing.Acquire(ctx, t, 1); err != nil {
 		return nil, err
 	}
 	defer m.parsing.Release(t, 1)
-	return parseGroup(text, t, namespace, p)
+	return spec.ParseGroup(text, t, namespace, p)
 }
 
 // serveSet creates or replaces a group.
@@ -133,8 +119,8 @@ func (m *Manager) serveSet(w http.ResponseWriter, r *http.Request, t series.Tena
 	if err != nil {
 		return err
 	}
-	row, most := catalog.RuleGroup{Tenant: t, Namespace: g.Namespace, Name: g.Name, Definition: g.definition}, m.opts.Limits(t).RuleGroups
-	err = m.change(w, r, t, IgnoredSettings(g), func(rows []catalog.RuleGroup) ([]catalog.RuleGroup, error) {
+	row, most := catalog.RuleGroup{Tenant: t, Namespace: g.Namespace, Name: g.Name, Definition: g.Definition()}, m.opts.Limits(t).RuleGroups
+	err = m.change(w, r, t, spec.IgnoredSettings(g), func(rows []catalog.RuleGroup) ([]catalog.RuleGroup, error) {
 		if err := m.checkTotalSize(g, rows); err != nil {
 			return nil, err
 		}
@@ -154,15 +140,15 @@ func (m *Manager) serveSet(w http.ResponseWriter, r *http.Request, t series.Tena
 }
 
 // checkTotalSize returns an error if a tenant's groups would be too large after g is stored.
-func (m *Manager) checkTotalSize(g *Group, rows []catalog.RuleGroup) error {
-	total := g.size
+func (m *Manager) checkTotalSize(g *spec.Group, rows []catalog.RuleGroup) error {
+	total := g.Size
 	for row, other := range m.parseStored(rows, m.view.Load().stored) {
 		switch {
 		case row.Namespace == g.Namespace && row.Name == g.Name:
 		case other == nil:
 			total += int64(len(row.Definition))
 		default:
-			total += other.size
+			total += other.Size
 		}
 	}
 	if total > maxTenantBytes {
@@ -171,17 +157,17 @@ func (m *Manager) checkTotalSize(g *Group, rows []catalog.RuleGroup) error {
 	return nil
 }
 
-func (m *Manager) checkStorable(g *Group) error {
+func (m *Manager) checkStorable(g *spec.Group) error {
 	for _, name := range []string{g.Namespace, g.Name} {
-		if len(name) > maxNameBytes || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) || name == "." || name == ".." {
-			return series.Errorf(series.ErrInvalid, "invalid name %.60q: namespaces and group names must be at most %d bytes of printable UTF-8, other than . and ..", name, maxNameBytes)
+		if len(name) > spec.MaxNameBytes || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) || name == "." || name == ".." {
+			return series.Errorf(series.ErrInvalid, "invalid name %.60q: namespaces and group names must be at most %d bytes of printable UTF-8, other than . and ..", name, spec.MaxNameBytes)
 		}
 	}
 	switch most := m.opts.Limits(g.Tenant).RulesPerGroup; {
-	case len(g.rules) == 0:
+	case len(g.ParsedRules) == 0:
 		return series.Errorf(series.ErrInvalid, "group %q has no rules", g.Name)
-	case most > 0 && int64(len(g.rules)) > most:
-		return series.Errorf(series.ErrInvalid, "group %q has %d rules, exceeding the limit of %d (limits.rules_per_group)", g.Name, len(g.rules), most)
+	case most > 0 && int64(len(g.ParsedRules)) > most:
+		return series.Errorf(series.ErrInvalid, "group %q has %d rules, exceeding the limit of %d (limits.rules_per_group)", g.Name, len(g.ParsedRules), most)
 	case g.Interval != 0 && time.Duration(g.Interval) < minInterval:
 		return series.Errorf(series.ErrInvalid, "group %q has an interval of %v, but the minimum is %v", g.Name, g.Interval, minInterval)
 	case m.isFile(g.Tenant, g.Namespace):
@@ -191,19 +177,19 @@ func (m *Manager) checkStorable(g *Group) error {
 }
 
 // parseAsStored returns the group that nodes will read from the catalog if g is stored.
-func (m *Manager) parseAsStored(ctx context.Context, g *Group) (*Group, error) {
-	stored, err := m.parse(ctx, []byte(g.definition), g.Tenant, g.Namespace, storedParser)
+func (m *Manager) parseAsStored(ctx context.Context, g *spec.Group) (*spec.Group, error) {
+	stored, err := m.parse(ctx, []byte(g.Definition()), g.Tenant, g.Namespace, spec.StoredParser)
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
-	if err != nil || stored.definition != g.definition {
+	if err != nil || stored.Definition() != g.Definition() {
 		return nil, series.Errorf(series.ErrInvalid, "group %q cannot be stored, because it changes when it is written as YAML: check its strings for unusual characters", g.Name)
 	}
 	return stored, nil
 }
 
 func (m *Manager) isFile(t series.Tenant, namespace string) bool {
-	return slices.ContainsFunc(m.settings.Load().Files, func(g *Group) bool { return g.Tenant == t && g.Namespace == namespace })
+	return slices.ContainsFunc(m.settings.Load().Files, func(g *spec.Group) bool { return g.Tenant == t && g.Namespace == namespace })
 }
 
 func errReadOnly(namespace string) error {

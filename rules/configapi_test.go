@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"herringbone/rules/spec"
 	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
@@ -45,7 +46,7 @@ func TestChangesDoNotReadAllGroups(t *testing.T) {
 	m, err := New(Options{
 		Catalog: c, Limits: func(series.Tenant) *limits.Limits { return &limits.Limits{} }, CatalogOutage: func() error { return nil },
 		Deletions: func() series.Deletions { return nil }, MaxConcurrency: 1, Logger: slog.New(slog.DiscardHandler),
-	}, Settings{Parser: storedParser})
+	}, spec.Settings{Parser: spec.StoredParser})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,18 +97,18 @@ func TestStoredGroupSurvivesARejectedExpression(t *testing.T) {
 	c.version.Number++
 	m, err := New(Options{
 		Catalog: c, CatalogOutage: func() error { return nil }, Deletions: func() series.Deletions { return nil }, Logger: slog.New(slog.DiscardHandler),
-	}, Settings{Parser: storedParser})
+	}, spec.Settings{Parser: spec.StoredParser})
 	if err != nil {
 		t.Fatal(err)
 	}
 	groups, err := m.groupsOf(t.Context(), "t")
-	if err != nil || len(groups) != 1 || len(groups[0].rules) != 2 {
+	if err != nil || len(groups) != 1 || len(groups[0].ParsedRules) != 2 {
 		t.Fatalf("got %v, %v", groups, err)
 	}
-	if text := groups[0].rules[0].text; text != rejected { // Evaluating it reports the parser's error.
+	if text := groups[0].ParsedRules[0].Text; text != rejected { // Evaluating it reports the parser's error.
 		t.Errorf("the rule would evaluate %s", text)
 	}
-	if _, err := parseGroup([]byte(c.rows[0].Definition), "t", "n", storedParser); err == nil {
+	if _, err := spec.ParseGroup([]byte(c.rows[0].Definition), "t", "n", spec.StoredParser); err == nil {
 		t.Error("a new group can have this expression")
 	}
 }

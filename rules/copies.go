@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"herringbone/rules/spec"
 )
 
 // A group must be able to move when its node is lost together with the database. A second node, its standby, therefore copies
@@ -20,11 +22,11 @@ type stateCopy struct {
 }
 
 // keepCopy retains a checkpoint, unless the node has a later one.
-func (m *Manager) keepCopy(g *Group, c *checkpoint) {
+func (m *Manager) keepCopy(g *spec.Group, c *checkpoint) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if old := m.copies[g.id]; old == nil || old.deletion != g.deletion || !old.state.newer(c) {
-		m.copies[g.id] = &stateCopy{deletion: g.deletion, state: c, needed: time.Now()}
+	if old := m.copies[g.ID]; old == nil || old.deletion != g.Deletion || !old.state.newer(c) {
+		m.copies[g.ID] = &stateCopy{deletion: g.Deletion, state: c, needed: time.Now()}
 	}
 }
 
@@ -32,7 +34,7 @@ func (m *Manager) keepCopy(g *Group, c *checkpoint) {
 func (m *Manager) localState(id, deletion string) *checkpoint {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if r := m.runners[id]; r != nil && r.group.deletion == deletion {
+	if r := m.runners[id]; r != nil && r.group.Deletion == deletion {
 		return r.latest.Load()
 	}
 	if c := m.copies[id]; c != nil && c.deletion == deletion {
@@ -48,9 +50,9 @@ func (m *Manager) updateCopies(ctx context.Context) error {
 	if !m.opts.Cluster {
 		return nil
 	}
-	var due []*Group
+	var due []*spec.Group
 	for _, g := range v.groups {
-		if p.runsElsewhere(g) && p.standby(g) == p.self && m.lateBy(g, m.localState(g.id, g.deletion), 0) {
+		if p.runsElsewhere(g) && p.standby(g) == p.self && m.lateBy(g, m.localState(g.ID, g.Deletion), 0) {
 			due = append(due, g)
 		}
 	}
@@ -61,7 +63,7 @@ func (m *Manager) updateCopies(ctx context.Context) error {
 			failure = err
 		}
 		for _, g := range page {
-			if c := found[g.id]; c != nil {
+			if c := found[g.ID]; c != nil {
 				m.keepCopy(g, c)
 			}
 		}
@@ -78,7 +80,7 @@ func (m *Manager) dropUnusedCopies(p *peers) {
 		g := v.byID[id]
 		clockWasSetBack := c.state.Slot.After(now.Add(time.Minute))
 		switch {
-		case g == nil || g.deletion != c.deletion || clockWasSetBack:
+		case g == nil || g.Deletion != c.deletion || clockWasSetBack:
 			delete(m.copies, id)
 		case !p.runsElsewhere(g) || p.standby(g) == p.self:
 			c.needed = now

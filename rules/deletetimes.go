@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"herringbone/rules/spec"
 	"herringbone/storage/series"
 )
 
@@ -64,10 +65,10 @@ func (d *deleteTimes) effectiveBy(ctx context.Context, t series.Tenant) (time.Ti
 // observeDeletes looks for new delete requests of the tenants that have recording rules. It includes the groups of other nodes,
 // because this node may take them over.
 func (m *Manager) observeDeletes(ctx context.Context) error {
-	records := func(d ruleDefinition) bool { return d.Record != "" }
+	records := func(d spec.RuleDefinition) bool { return d.Record != "" }
 	observed := map[series.Tenant]bool{}
 	for _, g := range m.view.Load().groups {
-		if observed[g.Tenant] || !slices.ContainsFunc(g.rules, records) {
+		if observed[g.Tenant] || !slices.ContainsFunc(g.ParsedRules, records) {
 			continue
 		}
 		observed[g.Tenant] = true

@@ -3,6 +3,7 @@ package rules
 import (
 	"context"
 
+	"herringbone/rules/spec"
 	"herringbone/storage/series"
 )
 
@@ -10,21 +11,20 @@ import (
 // may miss the whole deletion, so a group checks its tenant whenever it has read or is about to write.
 
 // ofCurrentTenants returns copies of the groups with Group.deletion set, except those of tenants that are being deleted.
-func ofCurrentTenants(groups []*Group, deletions series.Deletions) (current []*Group) {
+func ofCurrentTenants(groups []*spec.Group, deletions series.Deletions) (current []*spec.Group) {
 	for _, g := range groups {
-		own := *g
-		if own.deletion = deletions[g.Tenant]; own.deletion != series.Deleting {
-			current = append(current, &own)
+		if deletion := deletions[g.Tenant]; deletion != series.Deleting {
+			current = append(current, g.WithDeletion(deletion))
 		}
 	}
 	return current
 }
 
 // deleted reports whether the node knows that the tenant of a group has been deleted.
-func (m *Manager) deleted(g *Group) bool { return m.opts.Deletions()[g.Tenant] != g.deletion }
+func (m *Manager) deleted(g *spec.Group) bool { return m.opts.Deletions()[g.Tenant] != g.Deletion }
 
 // checkTenant returns an error if the tenant of a group has been deleted. The error is temporary if that is unknown.
-func (m *Manager) checkTenant(ctx context.Context, g *Group) error {
+func (m *Manager) checkTenant(ctx context.Context, g *spec.Group) error {
 	if err := m.opts.ConfirmDeletions(ctx); err != nil || !m.deleted(g) {
 		return err
 	}
@@ -32,7 +32,7 @@ func (m *Manager) checkTenant(ctx context.Context, g *Group) error {
 }
 
 // store writes the results of a group.
-func (m *Manager) store(ctx context.Context, sink series.Sink, g *Group, b *series.Batch) (series.Written, error) {
+func (m *Manager) store(ctx context.Context, sink series.Sink, g *spec.Group, b *series.Batch) (series.Written, error) {
 	if err := m.checkTenant(ctx, g); err != nil {
 		return series.Written{}, err
 	}

@@ -1,6 +1,6 @@
 // Package rules evaluates Prometheus recording and alerting rules, and sends alerts to Alertmanagers.
 //
-// Groups come from rule files or from the catalog (group.go). The Manager (manager.go) starts a runner for each group
+// Groups come from rule files or from the catalog (package spec). The Manager (manager.go) starts a runner for each group
 // that is assigned to this node (ownership.go, peers.go). In a cluster, that continues without the catalog database: nodes then
 // request reports and state from each other (direct.go, states.go, copies.go).
 //

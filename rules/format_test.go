@@ -39,7 +39,7 @@ func TestStoredIdentifiersAreStable(t *testing.T) {
 		defer kill()
 		time.Sleep(3 * time.Minute)
 		c := w.state(m)
-		if got := m.settings.Load().Files[0].id; got != "8721a0b188c019040ca4d77b5887f83a" {
+		if got := m.settings.Load().Files[0].ID; got != "8721a0b188c019040ca4d77b5887f83a" {
 			t.Errorf("the ID is %s", got)
 		}
 		if got := c.Slot.Format(time.RFC3339Nano); got != "2000-01-01T00:02:45.709829387Z" {

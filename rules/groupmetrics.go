@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"herringbone/internal/instrument"
+	"herringbone/rules/spec"
 	"herringbone/storage/series"
 )
 
@@ -40,12 +41,12 @@ func (p counterPair) add(n float64) {
 
 type groupCounters struct{ evaluations, failures, missed counterPair }
 
-func (g *Group) metricLabels() []string {
+func metricLabels(g *spec.Group) []string {
 	return []string{string(g.Tenant), strings.ToValidUTF8(g.Namespace, "?"), strings.ToValidUTF8(g.Name, "?")}
 }
 
-func (m *metrics) of(g *Group) groupCounters {
-	ls := g.metricLabels()
+func (m *metrics) of(g *spec.Group) groupCounters {
+	ls := metricLabels(g)
 	return groupCounters{
 		evaluations: counterPair{m.evaluations, m.groupEvaluations.WithLabelValues(ls...)},
 		failures:    counterPair{m.failures, m.groupFailures.WithLabelValues(ls...)},
@@ -53,11 +54,11 @@ func (m *metrics) of(g *Group) groupCounters {
 	}
 }
 
-func (m *groupMetrics) forget(g *Group) {
+func (m *groupMetrics) forget(g *spec.Group) {
 	for _, v := range []interface{ DeleteLabelValues(...string) bool }{
 		m.groupEvaluations, m.groupFailures, m.groupMissed, m.failing, m.lastDuration, m.late, m.history, m.senderDelay, m.unrouted,
 	} {
-		v.DeleteLabelValues(g.metricLabels()...)
+		v.DeleteLabelValues(metricLabels(g)...)
 	}
 }
 
@@ -81,16 +82,16 @@ func (m *Manager) measure() {
 				unrouted++
 			}
 			duration += st.saved.Duration
-			late = max(late, now.Sub(r.schedule.after(st.attempted)), st.saved.stalledFor(now))
-			history = max(history, now.Sub(r.schedule.after(st.Filled)))
+			late = max(late, now.Sub(r.schedule.After(st.attempted)), st.saved.stalledFor(now))
+			history = max(history, now.Sub(r.schedule.After(st.Filled)))
 		}
 		r.state.Unlock()
-		g, ls := m.metrics, r.group.metricLabels()
+		g, ls := m.metrics, metricLabels(r.group)
 		g.failing.WithLabelValues(ls...).Set(failing)
 		g.unrouted.WithLabelValues(ls...).Set(unrouted)
 		g.lastDuration.WithLabelValues(ls...).Set(duration.Seconds())
 		g.late.WithLabelValues(ls...).Set(late.Seconds())
 		g.history.WithLabelValues(ls...).Set(history.Seconds())
-		g.senderDelay.WithLabelValues(ls...).Set(max(delays[t]-r.schedule.offset, 0).Seconds())
+		g.senderDelay.WithLabelValues(ls...).Set(max(delays[t]-r.schedule.Offset, 0).Seconds())
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"herringbone/rules/spec"
 )
 
 func TestRulesThatReadEachOtherCatchUp(t *testing.T) {
@@ -30,7 +32,7 @@ func TestCatchUpContinuesWithoutStalledInput(t *testing.T) {
 		_, kill := w.run(both)
 		time.Sleep(5 * time.Minute)
 		kill()
-		w.addPeer(report{Running: map[string]bool{settingsWith(t, base).Files[0].id: true}})
+		w.addPeer(report{Running: map[string]bool{settingsWith(t, base).Files[0].ID: true}})
 		time.Sleep(20 * time.Minute)
 		before := len(w.samples)
 		_, kill = w.run(both)
@@ -81,9 +83,9 @@ func TestSlowTemplatesYieldAndTimeOut(t *testing.T) {
 			t.Errorf("another tenant did not get a turn: %v", err)
 		}
 		g := m.settings.Load().Files[0]
-		states, err := m.states(t.Context(), []*Group{g})
-		if err != nil || states[g.id] == nil || states[g.id].Rules[0].Error != errTemplateTimeout.Error() {
-			t.Errorf("%+v, %v", states[g.id], err)
+		states, err := m.states(t.Context(), []*spec.Group{g})
+		if err != nil || states[g.ID] == nil || states[g.ID].Rules[0].Error != errTemplateTimeout.Error() {
+			t.Errorf("%+v, %v", states[g.ID], err)
 		}
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"herringbone/rules/spec"
 	"herringbone/storage/series"
 )
 
@@ -18,20 +19,20 @@ const (
 
 // input is a rule whose output another rule may read.
 type input struct {
-	group *Group
+	group *spec.Group
 	index int
 	past  bool // More than its latest samples are read.
 }
 
 // writersOf indexes rules by their tenant and the metrics that they write.
-func writersOf(groups []*Group) map[series.Tenant]map[string][]input {
+func writersOf(groups []*spec.Group) map[series.Tenant]map[string][]input {
 	all := map[series.Tenant]map[string][]input{}
 	for _, g := range groups {
 		if all[g.Tenant] == nil {
 			all[g.Tenant] = map[string][]input{}
 		}
-		for i := range g.rules {
-			for _, metric := range g.rules[i].metrics() {
+		for i := range g.ParsedRules {
+			for _, metric := range g.ParsedRules[i].Metrics() {
 				all[g.Tenant][metric] = append(all[g.Tenant][metric], input{group: g, index: i})
 			}
 		}
@@ -45,12 +46,12 @@ func (v *view) writersIn(t series.Tenant) map[string][]input {
 	return v.writers[t]
 }
 
-// inputs returns the rules that may write a series that d selects. They can include d.
-func (d *ruleDefinition) inputs(writers map[string][]input) (found []input) {
-	for _, s := range d.selectors {
-		candidates := writers[s.metric]
-		if s.metric == "" {
-			matches := s.nameFilter()
+// findInputs returns the rules that may write a series that d selects. They can include d.
+func findInputs(d *spec.RuleDefinition, writers map[string][]input) (found []input) {
+	for _, s := range d.Selectors {
+		candidates := writers[s.Metric]
+		if s.Metric == "" {
+			matches := s.NameFilter()
 			for metric, list := range writers {
 				if matches(metric) {
 					candidates = append(candidates, list...)
@@ -58,7 +59,7 @@ func (d *ruleDefinition) inputs(writers map[string][]input) (found []input) {
 			}
 		}
 		for _, in := range candidates {
-			if in.past = s.past; in.group.rules[in.index].mayWrite(s) {
+			if in.past = s.Past; in.group.ParsedRules[in.index].MayWrite(s) {
 				found = append(found, in)
 			}
 			if len(found) == maxInputs {
@@ -69,11 +70,11 @@ func (d *ruleDefinition) inputs(writers map[string][]input) (found []input) {
 	return found
 }
 
-func (v *view) inputsOf(t series.Tenant, d *ruleDefinition) []input {
+func (v *view) inputsOf(t series.Tenant, d *spec.RuleDefinition) []input {
 	if cached, found := v.inputs.Load(d); found {
 		return cached.([]input)
 	}
-	list := d.inputs(v.writersIn(t))
+	list := findInputs(d, v.writersIn(t))
 	if len(list) <= maxCachedInputs {
 		v.inputs.Store(d, list)
 	}
@@ -84,7 +85,7 @@ func (v *view) inputsOf(t series.Tenant, d *ruleDefinition) []input {
 func (v *view) mayRead(from input, target func(input) bool) bool {
 	queue := []input{from}
 	for i := 0; i < len(queue); i++ {
-		for _, in := range v.inputsOf(from.group.Tenant, &queue[i].group.rules[queue[i].index]) {
+		for _, in := range v.inputsOf(from.group.Tenant, &queue[i].group.ParsedRules[queue[i].index]) {
 			if target(in) || len(queue) > maxCachedInputs {
 				return true
 			}
@@ -106,7 +107,7 @@ type ruleProgress struct {
 type source struct {
 	ruleProgress
 	name     string
-	schedule schedule
+	schedule spec.Schedule
 	lead     time.Duration // From a slot of the reader to the latest time at which the input's result is visible to it.
 	past     bool
 	// repairLead replaces lead in a repair, which sees every result up to its own timestamp, whatever the order of the rules.
@@ -119,24 +120,24 @@ type sources []source
 // that do not read its group, so rules that read each other cannot deadlock.
 func (r *runner) sourcesOf(ctx context.Context, st *ruleState) (list sources) {
 	v := r.view.Load()
-	ownGroup := func(in input) bool { return in.group.id == r.group.id }
+	ownGroup := func(in input) bool { return in.group.ID == r.group.ID }
 	self := func(in input) bool { return ownGroup(in) && in.index == st.index }
-	for _, in := range v.inputsOf(r.group.Tenant, st.ruleDefinition) {
-		sc, key := in.group.schedule(v.settings), in.group.rules[in.index].key
-		s := source{name: in.group.rules[in.index].name(), schedule: sc, lead: min(sc.offset-r.schedule.offset, -1), past: in.past}
+	for _, in := range v.inputsOf(r.group.Tenant, st.RuleDefinition) {
+		sc, key := in.group.Schedule(v.settings), in.group.ParsedRules[in.index].Key
+		s := source{name: in.group.ParsedRules[in.index].Name(), schedule: sc, lead: min(sc.Offset-r.schedule.Offset, -1), past: in.past}
 		p, exists := r.progressOf(ctx, in.group, key)
 		if !exists {
 			continue
 		}
-		s.ruleProgress, s.repairLead = p, sc.offset-r.schedule.offset
+		s.ruleProgress, s.repairLead = p, sc.Offset-r.schedule.Offset
 		precedes := ownGroup(in) && in.index < st.index
 		if precedes {
 			s.lead = 0
 		} else if in.group.Align && r.group.Align && !ownGroup(in) && !v.mayRead(in, ownGroup) {
-			s.lead = min(sc.offset-r.schedule.offset, 0)
+			s.lead = min(sc.Offset-r.schedule.Offset, 0)
 		}
 		// The slots that a failing rule has given up are not results. In a cycle they have to count, or it would never recover.
-		if s.Failing && s.Filled.After(s.Last) && in.group.rules[in.index].Record != "" && (precedes || !v.mayRead(in, self)) {
+		if s.Failing && s.Filled.After(s.Last) && in.group.ParsedRules[in.index].Record != "" && (precedes || !v.mayRead(in, self)) {
 			s.Filled = s.Last
 		}
 		list = append(list, s)
@@ -146,13 +147,13 @@ func (r *runner) sourcesOf(ctx context.Context, st *ruleState) (list sources) {
 
 // complete reports whether all inputs have their final results up to a slot of the reader.
 func (list sources) complete(slot time.Time) bool {
-	return !slices.ContainsFunc(list, func(s source) bool { return s.Filled.Before(s.schedule.atOrBefore(slot.Add(s.lead))) })
+	return !slices.ContainsFunc(list, func(s source) bool { return s.Filled.Before(s.schedule.AtOrBefore(slot.Add(s.lead))) })
 }
 
 // usable is like complete, but accepts missing history if only the latest samples are read.
 func (list sources) usable(slot time.Time) bool {
 	return !slices.ContainsFunc(list, func(s source) bool {
-		need := s.schedule.atOrBefore(slot.Add(s.lead))
+		need := s.schedule.AtOrBefore(slot.Add(s.lead))
 		return s.Filled.Before(need) && (s.past || need.Before(s.Resumed) || need.After(s.Last))
 	})
 }
@@ -183,9 +184,9 @@ type remoteProgress struct {
 }
 
 // progressOf returns the progress of a rule on any node. A rule that has never been started has none.
-func (m *Manager) progressOf(ctx context.Context, g *Group, key string) (p ruleProgress, exists bool) {
+func (m *Manager) progressOf(ctx context.Context, g *spec.Group, key string) (p ruleProgress, exists bool) {
 	m.mu.Lock()
-	r := m.runners[g.id]
+	r := m.runners[g.ID]
 	m.mu.Unlock()
 	if r != nil {
 		r.state.Lock()
@@ -195,7 +196,7 @@ func (m *Manager) progressOf(ctx context.Context, g *Group, key string) (p ruleP
 		}
 		return p, false
 	}
-	entry, _ := m.view.Load().remote.LoadOrStore(g.id, &remoteProgress{})
+	entry, _ := m.view.Load().remote.LoadOrStore(g.ID, &remoteProgress{})
 	c := entry.(*remoteProgress)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -203,13 +204,13 @@ func (m *Manager) progressOf(ctx context.Context, g *Group, key string) (p ruleP
 		c.read = time.Now()
 		c.mu.Unlock() // Other readers use the previous state meanwhile.
 		ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
-		saved, err := m.findStates(ctx, []*Group{g})
+		saved, err := m.findStates(ctx, []*spec.Group{g})
 		cancel()
 		c.mu.Lock()
 		if c.read = time.Now(); err == nil {
 			c.rules = map[string]ruleProgress{}
-			for key, s := range saved[g.id].byKey() {
-				c.rules[key] = ruleProgress{saved[g.id].progressOf(s), s.Repair}
+			for key, s := range saved[g.ID].byKey() {
+				c.rules[key] = ruleProgress{saved[g.ID].progressOf(s), s.Repair}
 			}
 		}
 	}

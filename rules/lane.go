@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 
 	"herringbone/internal/work"
+	"herringbone/rules/spec"
 	"herringbone/storage/series"
 )
 
@@ -91,7 +92,7 @@ func (r *runner) pass(ctx context.Context, l *lane) (worked bool) {
 		if !due || ctx.Err() != nil {
 			continue
 		}
-		if b.blocks(st.ruleDefinition) {
+		if b.blocks(st.RuleDefinition) {
 			r.flush(ctx, l, b)
 		}
 		inputs := r.sourcesOf(ctx, st)
@@ -114,7 +115,7 @@ func (r *runner) pass(ctx context.Context, l *lane) (worked bool) {
 // launch starts a task, and reports whether it finished promptly. Otherwise the task stores its own results, and only the
 // rules that read them wait for it.
 func (r *runner) launch(ctx context.Context, l *lane, t *task) bool {
-	tenant, patience := r.group.Tenant, min(r.schedule.interval/4, time.Second)
+	tenant, patience := r.group.Tenant, min(r.schedule.Interval/4, time.Second)
 	t.turn = turn{slots: l.slots, tenant: tenant}
 	slow := t.rule.duration > patience
 	if !slow && !t.turn.take(ctx) {
@@ -125,7 +126,7 @@ func (r *runner) launch(ctx context.Context, l *lane, t *task) bool {
 	r.tasks.Go(func() {
 		share := turn{slots: l.slow, tenant: tenant}
 		defer share.give()
-		if t.rule.duration > min(maxQuickRun, r.schedule.interval) && !share.take(ctx) || slow && !t.turn.take(ctx) {
+		if t.rule.duration > min(maxQuickRun, r.schedule.Interval) && !share.take(ctx) || slow && !t.turn.take(ctx) {
 			return
 		}
 		r.evaluate(ctx, l, t)
@@ -156,16 +157,16 @@ func (r *runner) evaluate(ctx context.Context, l *lane, t *task) {
 	defer func() { // A stored rule that triggers a bug would otherwise crash every node that takes it over.
 		if p := recover(); p != nil {
 			rule.err = fmt.Errorf("internal error: %v", p)
-			r.log.Error("panic during rule evaluation", "rule", rule.name(), "err", rule.err, "stack", string(debug.Stack()))
+			r.log.Error("panic during rule evaluation", "rule", rule.Name(), "err", rule.err, "stack", string(debug.Stack()))
 		}
 		t.turn.give()
 		rule.duration, t.evaluated = time.Since(rule.started), rule.err == nil
 	}()
 	e := &evaluation{
-		Settings: r.settings.Load(), slot: t.slot, offset: r.schedule.offset, limit: r.group.Limit, tenant: tenant,
+		Settings: r.settings.Load(), slot: t.slot, offset: r.schedule.Offset, limit: r.group.Limit, tenant: tenant,
 		maxAlerts: r.opts.Limits(tenant).AlertsPerRule, query: r.instantQuery(r.group, rule), yield: func() { t.turn.yield(ctx) },
 	}
-	if !r.group.fromFile {
+	if !r.group.FromFile {
 		e.memory = r.memory
 	}
 	t.samples, rule.err = l.eval(ctx, t, e)
@@ -191,10 +192,10 @@ func (t *task) record(ctx context.Context, e *evaluation) (promql.Vector, error)
 func (r *runner) collect(b *batch, t *task) {
 	b.tasks = append(b.tasks, t)
 	if t.evaluated {
-		b.add(t.rule, t.samples, t.slot.Add(-r.schedule.offset).UnixMilli())
+		b.add(t.rule, t.samples, t.slot.Add(-r.schedule.Offset).UnixMilli())
 		r.endUnknownSeries(b, t)
 	}
-	for _, name := range t.rule.metrics() { // Its readers also have to learn of a failure.
+	for _, name := range t.rule.Metrics() { // Its readers also have to learn of a failure.
 		b.metrics[name] = true
 	}
 }
@@ -219,13 +220,13 @@ func (r *runner) flush(ctx context.Context, l *lane, b *batch) {
 	}
 	for _, t := range b.tasks {
 		t.busy, t.written = false, t.rule.written
-		t.backOff(r.schedule.interval)
+		t.backOff(r.schedule.Interval)
 		l.settle(t)
 		r.account(t.rule, t.rule.cost())
 		r.counters.evaluations.add(1)
 		if t.rule.err != nil {
 			r.counters.failures.add(1)
-			r.warn("rule evaluation failed", "rule", t.rule.name(), "err", shorten(t.rule.err))
+			r.warn("rule evaluation failed", "rule", t.rule.Name(), "err", spec.Shorten(t.rule.err))
 		}
 	}
 	*b = batch{output: newOutput()}

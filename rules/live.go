@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	promrules "github.com/prometheus/prometheus/rules"
 
+	"herringbone/rules/spec"
 	"herringbone/storage/limits"
 )
 
@@ -20,7 +21,7 @@ func (r *runner) runLive(ctx context.Context) {
 	sc := r.schedule
 	l := &lane{capacity: r.liveCapacity, due: r.dueLive, plan: r.planLive, eval: r.evalLive, settle: r.settleLive}
 	for ctx.Err() == nil {
-		slot := sc.atOrBefore(time.Now())
+		slot := sc.AtOrBefore(time.Now())
 		worked := r.pass(ctx, l)
 		if len(r.rules) == 0 {
 			r.publish(ctx)
@@ -28,10 +29,10 @@ func (r *runner) runLive(ctx context.Context) {
 		}
 		r.sendWithheld(ctx)
 		r.sendEnded(ctx)
-		wait := min(time.Until(sc.after(slot)), time.Minute) // The clock may change.
+		wait := min(time.Until(sc.After(slot)), time.Minute) // The clock may change.
 		r.state.Lock()
 		if slices.ContainsFunc(r.rules, func(st *ruleState) bool { return st.Filled.Before(slot) || st.withheld }) {
-			wait = min(wait, sc.interval/10, pollEvery)
+			wait = min(wait, sc.Interval/10, pollEvery)
 			wake(r.wakeBackground)
 		}
 		r.state.Unlock()
@@ -70,7 +71,7 @@ func (r *runner) planLive(st *ruleState, h horizon, inputs sources) *task {
 
 // chooseSlot returns the slot for a rule that could continue at next. Its inputs may not be usable yet.
 func (h horizon) chooseSlot(next time.Time, inputs sources) time.Time {
-	step := h.schedule.interval
+	step := h.schedule.Interval
 	if keepsUp := !next.Before(h.Oldest); keepsUp {
 		slot := next
 		for !inputs.usable(slot) && slot.Before(h.present) { // An input may have skipped it.
@@ -96,14 +97,14 @@ func (r *runner) planWithoutInputs(st *ruleState, h horizon, inputs sources, slo
 	}
 	waited, err := h.now.Sub(st.blocked), inputs.failure(slot)
 	switch {
-	case err != nil && waited >= h.tolerance():
-		st.blocked = h.now.Add(-h.tolerance()) // The input needs time to catch up once it works again.
+	case err != nil && waited >= h.Tolerance():
+		st.blocked = h.now.Add(-h.Tolerance()) // The input needs time to catch up once it works again.
 		return &task{worker: &st.live, state: st, slot: h.present, inputErr: err}
-	case waited < max(h.MaxWait, h.tolerance()):
-		st.interrupted = st.interrupted || waited > h.tolerance()+h.slack(inputs)
+	case waited < max(h.MaxWait, h.Tolerance()):
+		st.interrupted = st.interrupted || waited > h.Tolerance()+h.slack(inputs)
 		return nil
 	}
-	r.warn("evaluating a rule although the rules that it reads have not caught up within rules.max_wait", "rule", st.name())
+	r.warn("evaluating a rule although the rules that it reads have not caught up within rules.max_wait", "rule", st.Name())
 	return h.liveTask(st, h.present, inputs)
 }
 
@@ -113,7 +114,7 @@ func (h horizon) liveTask(st *ruleState, slot time.Time, inputs sources) *task {
 	t.held = !slot.After(h.Held)
 	t.silent = h.silent(st, slot)
 	if st.interrupted || st.Last.Before(h.Resumed) {
-		t.unobserved = slot.Sub(h.schedule.after(st.Last))
+		t.unobserved = slot.Sub(h.schedule.After(st.Last))
 	}
 	return t
 }
@@ -123,7 +124,7 @@ func (h horizon) liveTask(st *ruleState, slot time.Time, inputs sources) *task {
 // groups. Each rule then evaluates its remaining held slots, and sends only the last state.
 func (h horizon) silent(st *ruleState, slot time.Time) bool {
 	// If waits keep following each other, a rule would otherwise never send anything.
-	starved := h.now.Sub(st.notified) > 2*h.MaxWait+h.schedule.interval
+	starved := h.now.Sub(st.notified) > 2*h.MaxWait+h.schedule.Interval
 	return (h.waiting || slot.Before(h.Held)) && !starved
 }
 
@@ -154,7 +155,7 @@ func (r *runner) evalLive(ctx context.Context, t *task, e *evaluation) (promql.V
 
 // updateAlerts replaces the alerts of a rule with the result of a task, and sends those that are due. While they are
 // withheld, renewals preserve what the Alertmanager has. The caller holds r.state.
-func (r *runner) updateAlerts(t *task, alerts []savedAlert, s *Settings) {
+func (r *runner) updateAlerts(t *task, alerts []savedAlert, s *spec.Settings) {
 	st, now := t.state, time.Now().Round(0)
 	copyNotices(alerts, st.saved.Alerts)
 	st.saved.Alerts = alerts
@@ -189,12 +190,12 @@ func (r *runner) sendWithheld(ctx context.Context) {
 }
 
 // sendAlerts sends the alerts that are due after a slot. New ones start at the given time. The caller holds r.state.
-func (r *runner) sendAlerts(st *ruleState, slot, start time.Time, s *Settings) {
+func (r *runner) sendAlerts(st *ruleState, slot, start time.Time, s *spec.Settings) {
 	st.withheld, st.notified = false, time.Now().Round(0)
-	st.renewAt = st.notified.Add(r.schedule.interval + s.ResendDelay/2) // Once the next evaluation is overdue.
-	due, ended := dueAlerts(st.saved.Alerts, slot, start, s.ResendDelay, s.validFor(r.schedule))
+	st.renewAt = st.notified.Add(r.schedule.Interval + s.ResendDelay/2) // Once the next evaluation is overdue.
+	due, ended := dueAlerts(st.saved.Alerts, slot, start, s.ResendDelay, s.ValidFor(r.schedule))
 	// An alert that fires again must not overtake its earlier resolution.
-	r.notify(s, st.ruleDefinition, append(st.ended, due...))
+	r.notify(s, st.RuleDefinition, append(st.ended, due...))
 	st.ended = ended
 }
 
@@ -227,7 +228,7 @@ func (r *runner) sendEnded(ctx context.Context) {
 	for _, st := range r.rules {
 		sentMeanwhile := !slices.Equal(st.ended, waiting[st]) // By a later evaluation.
 		if !sentMeanwhile && ctx.Err() == nil {
-			r.notify(r.settings.Load(), st.ruleDefinition, st.ended)
+			r.notify(r.settings.Load(), st.RuleDefinition, st.ended)
 			st.ended = nil
 		}
 	}
@@ -236,7 +237,7 @@ func (r *runner) sendEnded(ctx context.Context) {
 func (r *runner) settleLive(t *task) {
 	st, saved, failed := t.state, t.rule.save(), temporary(t.rule.err)
 	if len(saved.Warnings) > 0 && len(st.saved.Warnings) == 0 {
-		r.warn("rule evaluation has warnings", "rule", st.name(), "warning", saved.Warnings[0])
+		r.warn("rule evaluation has warnings", "rule", st.Name(), "warning", saved.Warnings[0])
 	}
 	saved.Broken = !t.evaluated && (!failed || st.saved.Broken) // Only a successful evaluation revives its alerts.
 	// A failing input may merely time out. If it lacks data, it counts as stalled itself.
@@ -259,14 +260,14 @@ func (r *runner) settleLive(t *task) {
 // advance moves the progress of a rule to a slot that has been evaluated live. See the diagram in catchup.go.
 func (r *runner) advance(t *task, writeFailed bool) {
 	st, sc := t.state, r.schedule
-	if skipped := t.slot.After(sc.after(st.Last)); skipped {
+	if skipped := t.slot.After(sc.After(st.Last)); skipped {
 		st.Resumed, st.finalFrom = t.slot, time.Time{}
 	}
 	st.Last = t.slot
-	noGap := t.slot.Equal(sc.after(t.previous)) && !st.Filled.Before(t.previous)
+	noGap := t.slot.Equal(sc.After(t.previous)) && !st.Filled.Before(t.previous)
 	switch {
 	case writeFailed:
-		st.Resumed, st.finalFrom = sc.after(t.slot), time.Time{}
+		st.Resumed, st.finalFrom = sc.After(t.slot), time.Time{}
 	case !t.final:
 		st.finalFrom = time.Time{}
 	case noGap:

@@ -5,7 +5,6 @@ import (
 	"context"
 	"log/slog"
 	"maps"
-	"net/url"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -13,7 +12,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/config"
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
 	promrules "github.com/prometheus/prometheus/rules"
@@ -22,6 +20,7 @@ import (
 
 	"herringbone/internal/work"
 	"herringbone/rules/notify"
+	"herringbone/rules/spec"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
@@ -78,58 +77,10 @@ type Options struct {
 	Aggregates aggregate.Source
 }
 
-// Settings are what a reload can change.
-type Settings struct {
-	Files          []*Group
-	Parser         parser.Parser // Validates rules that arrive through the API.
-	Interval       time.Duration // For groups that have none.
-	QueryOffset    time.Duration // For groups that have none.
-	LookbackDelta  time.Duration
-	QueryTimeout   time.Duration // Of Options.Engine. With 0, no evaluation counts as stuck.
-	MaxCatchUp     time.Duration
-	NoRepairs      bool          // Recording rules are not evaluated again after late samples.
-	MaxWait        time.Duration // For senders, and for the rules that a rule reads.
-	SenderLabels   []string
-	ResendDelay    time.Duration
-	ExternalLabels labels.Labels
-	ExternalURL    *url.URL
-	TenantLabel    string
-	Alerting       config.AlertingConfig
-	NamedAlerting  map[string]config.AlertingConfig // Selected by limits.Limits.Alertmanager.
-
-	// TypeAndUnitLabels makes the metadata block of a recording rule set the labels __type__ and __unit__.
-	TypeAndUnitLabels bool
-}
-
-func (s *Settings) alerting(name string) config.AlertingConfig {
-	if name == "" {
-		return s.Alerting
-	}
-	return s.NamedAlerting[name]
-}
-
-// tolerance is how late an evaluation can be and still count as current.
-func (s *Settings) tolerance() time.Duration { return min(s.ResendDelay, time.Minute) }
-
-// allowedLag is how old a sample can be on arrival without being late. Without a query offset, every sample would be.
-func (s *Settings) allowedLag() time.Duration { return cmp.Or(s.QueryOffset, s.tolerance()) }
-
-// minOutage is the longest time without an available node that is not an outage, because clients make up for it in time.
-func (s *Settings) minOutage() time.Duration { return max(s.retryWindow(), pausedAfter) }
-
-// minStall is the longest time for which no node can run a group without that being a stall. See timeline.
-func (s *Settings) minStall() time.Duration { return max(s.tolerance(), pausedAfter) }
-
-// retryWindow is the time within which a client that has a backlog is expected to write again.
-func (s *Settings) retryWindow() time.Duration { return min(s.QueryOffset, time.Minute) / 2 }
-
-// validFor is how long an Alertmanager keeps an alert that is not sent again. The value is the same as in Prometheus.
-func (s *Settings) validFor(sc schedule) time.Duration { return 4 * max(sc.interval, s.ResendDelay) }
-
 // Manager knows all rule groups, and evaluates those that are assigned to this node. It is safe for concurrent use.
 type Manager struct {
 	opts        Options
-	settings    atomic.Pointer[Settings]
+	settings    atomic.Pointer[spec.Settings]
 	view        atomic.Pointer[view]
 	parsed      sync.Map // A cache, from catalog.RuleGroup to *Group, for rows that are newer than view. refresh clears it.
 	metrics     *metrics
@@ -166,14 +117,14 @@ type Manager struct {
 
 // view is the set of groups at one time. It is immutable.
 type view struct {
-	settings  *Settings
+	settings  *spec.Settings
 	version   catalog.RuleGroupsVersion
-	stored    map[catalog.RuleGroup]*Group // nil for a group that this version cannot parse.
-	complete  bool                         // The stored groups have been read at least once.
+	stored    map[catalog.RuleGroup]*spec.Group // nil for a group that this version cannot parse.
+	complete  bool                              // The stored groups have been read at least once.
 	deletions series.Deletions
 	storedAt  series.Deletions // When stored was last confirmed.
-	groups    []*Group         // Sorted by namespace. Groups in files keep their order.
-	byID      map[string]*Group
+	groups    []*spec.Group    // Sorted by namespace. Groups in files keep their order.
+	byID      map[string]*spec.Group
 	remote    sync.Map // A cache, from group ID to *remoteProgress.
 	inputs    sync.Map // A cache, from *ruleDefinition to []input.
 
@@ -182,7 +133,7 @@ type view struct {
 }
 
 // New returns a Manager that does nothing until Run is called.
-func New(o Options, s Settings) (*Manager, error) {
+func New(o Options, s spec.Settings) (*Manager, error) {
 	m := &Manager{
 		opts: o, runners: map[string]*runner{}, suspended: map[string]*runner{}, notifier: notify.New(o.Registerer, o.Logger),
 		liveCapacity: newCapacity(o.MaxConcurrency), backgroundCapacity: newCapacity(o.MaxConcurrency / 4),
@@ -200,7 +151,7 @@ func New(o Options, s Settings) (*Manager, error) {
 }
 
 // Configure applies new settings. Rules that keep their name and labels keep their state.
-func (m *Manager) Configure(s Settings) error {
+func (m *Manager) Configure(s spec.Settings) error {
 	sets := map[string]config.AlertingConfig{"": s.Alerting}
 	maps.Copy(sets, s.NamedAlerting)
 	if err := m.notifier.Configure(sets, s.ExternalLabels); err != nil {
@@ -214,20 +165,15 @@ func (m *Manager) Configure(s Settings) error {
 func (m *Manager) HasAlertmanager(name string) bool { return m.notifier.Has(name) }
 
 // SetFiles replaces only Settings.Files, and reports whether any group has changed. It must not run concurrently with Configure.
-func (m *Manager) SetFiles(groups []*Group) (changed bool) {
+func (m *Manager) SetFiles(groups []*spec.Group) (changed bool) {
 	s := *m.settings.Load()
-	if slices.EqualFunc(s.Files, groups, func(a, b *Group) bool { return a.id == b.id && a.definition == b.definition }) {
+	if slices.EqualFunc(s.Files, groups, func(a, b *spec.Group) bool { return a.ID == b.ID && a.Definition() == b.Definition() }) {
 		return false
 	}
 	s.Files = groups
 	m.settings.Store(&s)
 	return true
 }
-
-// storedParser accepts everything that any node may have stored. A feature that is disabled here fails at evaluation.
-var storedParser = uncompiledParser{parser.NewParser(parser.Options{
-	EnableExperimentalFunctions: true, EnableBinopFillModifiers: true,
-})}
 
 // refresh updates the view. If the catalog cannot be read, the view has the stored groups that were known before.
 func (m *Manager) refresh(ctx context.Context) (*view, error) {
@@ -252,13 +198,13 @@ func (m *Manager) refresh(ctx context.Context) (*view, error) {
 	case v.settings == old.settings && v.complete == old.complete && maps.Equal(v.deletions, old.deletions) && maps.Equal(v.storedAt, old.storedAt):
 		return old, err
 	}
-	stored := slices.DeleteFunc(slices.Collect(maps.Values(v.stored)), func(g *Group) bool { return g == nil || v.storedAt[g.Tenant] != v.deletions[g.Tenant] })
-	slices.SortFunc(stored, func(a, b *Group) int { return cmp.Compare(a.Name, b.Name) })
+	stored := slices.DeleteFunc(slices.Collect(maps.Values(v.stored)), func(g *spec.Group) bool { return g == nil || v.storedAt[g.Tenant] != v.deletions[g.Tenant] })
+	slices.SortFunc(stored, func(a, b *spec.Group) int { return cmp.Compare(a.Name, b.Name) })
 	v.groups = ofCurrentTenants(slices.Concat(v.settings.Files, stored), v.deletions)
-	slices.SortStableFunc(v.groups, func(a, b *Group) int { return cmp.Compare(a.Namespace, b.Namespace) })
-	v.byID = make(map[string]*Group, len(v.groups))
+	slices.SortStableFunc(v.groups, func(a, b *spec.Group) int { return cmp.Compare(a.Namespace, b.Namespace) })
+	v.byID = make(map[string]*spec.Group, len(v.groups))
 	for _, g := range v.groups {
-		v.byID[g.id] = g
+		v.byID[g.ID] = g
 	}
 	for t, id := range v.deletions {
 		if id != old.deletions[t] {
@@ -271,8 +217,8 @@ func (m *Manager) refresh(ctx context.Context) (*view, error) {
 	return v, err
 }
 
-func (m *Manager) parseStored(rows []catalog.RuleGroup, known map[catalog.RuleGroup]*Group) map[catalog.RuleGroup]*Group {
-	parsed := make(map[catalog.RuleGroup]*Group, len(rows))
+func (m *Manager) parseStored(rows []catalog.RuleGroup, known map[catalog.RuleGroup]*spec.Group) map[catalog.RuleGroup]*spec.Group {
+	parsed := make(map[catalog.RuleGroup]*spec.Group, len(rows))
 	for _, row := range rows {
 		g, found := known[row]
 		if !found {
@@ -284,11 +230,11 @@ func (m *Manager) parseStored(rows []catalog.RuleGroup, known map[catalog.RuleGr
 }
 
 // parseRow returns nil for a group that this version cannot parse.
-func (m *Manager) parseRow(row catalog.RuleGroup) *Group {
+func (m *Manager) parseRow(row catalog.RuleGroup) *spec.Group {
 	if g, found := m.parsed.Load(row); found {
-		return g.(*Group)
+		return g.(*spec.Group)
 	}
-	g, err := parseGroup([]byte(row.Definition), row.Tenant, row.Namespace, lenientParser{storedParser})
+	g, err := spec.ParseGroup([]byte(row.Definition), row.Tenant, row.Namespace, spec.LenientParser{Parser: spec.StoredParser})
 	if err != nil {
 		m.opts.Logger.Error("ignoring a stored rule group that this version cannot parse", "tenant", row.Tenant, "file", row.Namespace, "group", row.Name, "err", err)
 	}
@@ -297,7 +243,7 @@ func (m *Manager) parseRow(row catalog.RuleGroup) *Group {
 }
 
 // groupsOf returns the current groups of one or more tenants.
-func (m *Manager) groupsOf(ctx context.Context, tenants ...series.Tenant) ([]*Group, error) {
+func (m *Manager) groupsOf(ctx context.Context, tenants ...series.Tenant) ([]*spec.Group, error) {
 	if err := m.opts.CatalogOutage(); err != nil {
 		return nil, err
 	}
@@ -306,7 +252,7 @@ func (m *Manager) groupsOf(ctx context.Context, tenants ...series.Tenant) ([]*Gr
 }
 
 // evaluatedGroupsOf is like groupsOf, but during a database outage it returns the groups that remain in effect.
-func (m *Manager) evaluatedGroupsOf(ctx context.Context, tenants []series.Tenant) ([]*Group, error) {
+func (m *Manager) evaluatedGroupsOf(ctx context.Context, tenants []series.Tenant) ([]*spec.Group, error) {
 	v, err := m.view.Load(), m.opts.CatalogOutage()
 	if err == nil {
 		ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
@@ -319,7 +265,7 @@ func (m *Manager) evaluatedGroupsOf(ctx context.Context, tenants []series.Tenant
 	return slices.DeleteFunc(v.groupsOf(tenants), m.deleted), err
 }
 
-func (v *view) groupsOf(tenants []series.Tenant) (groups []*Group) {
+func (v *view) groupsOf(tenants []series.Tenant) (groups []*spec.Group) {
 	for _, g := range v.groups {
 		if slices.Contains(tenants, g.Tenant) {
 			groups = append(groups, g)
@@ -337,9 +283,9 @@ func (m *Manager) Tenants() (list []series.Tenant) {
 	return slices.Compact(list)
 }
 
-func (m *Manager) instantQuery(g *Group, r *rule) promrules.QueryFunc {
+func (m *Manager) instantQuery(g *spec.Group, r *rule) promrules.QueryFunc {
 	return func(ctx context.Context, expr string, at time.Time) (result promql.Vector, err error) {
-		err = m.opts.Engine()(g.asSource(ctx), g.Tenant, expr, at, at, 0, func(v parser.Value, warnings annotations.Annotations) error {
+		err = m.opts.Engine()(g.AsSource(ctx), g.Tenant, expr, at, at, 0, func(v parser.Value, warnings annotations.Annotations) error {
 			switch v := v.(type) {
 			case promql.Vector:
 				result = slices.Clone(v)

@@ -1,9 +1,7 @@
 package rules
 
 import (
-	"errors"
 	"fmt"
-	"strings"
 	"sync"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -18,7 +16,6 @@ const (
 	maxStateBytes = 256 << 20
 	// maxNotificationBytes bounds one alert of a stored group, and with that the queues of the Alertmanagers.
 	maxNotificationBytes = 64 << 10
-	maxErrorBytes        = 2 << 10
 )
 
 // seriesCost estimates the memory for an entry of a seriesSet.
@@ -84,7 +81,7 @@ func (m *stateMemory) set(t series.Tenant, r *rule, n int64) {
 
 // account sets the reservation of a stored group's rule.
 func (r *runner) account(rule *rule, n int64) {
-	if !r.group.fromFile {
+	if !r.group.FromFile {
 		r.memory.set(r.group.Tenant, rule, n)
 	}
 }
@@ -103,12 +100,4 @@ func (e *evaluation) checkNotification(size uint64) error {
 		return fmt.Errorf("the labels and annotations of an alert exceed the limit of %s", human.Bytes(maxNotificationBytes))
 	}
 	return nil
-}
-
-// shorten bounds an error that is retained. Its message can quote labels and expressions of any length.
-func shorten(err error) error {
-	if err == nil || len(err.Error()) <= maxErrorBytes {
-		return err
-	}
-	return errors.New(strings.ToValidUTF8(err.Error()[:maxErrorBytes], "") + "…")
 }

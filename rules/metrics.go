@@ -55,11 +55,11 @@ func (m *Manager) readSlots(ctx context.Context) (err error) {
 	defer m.mu.Unlock()
 	next := make(map[string]time.Time, len(groups))
 	for _, g := range groups {
-		next[g.id] = cmp.Or(m.savedSlots[g.id], time.Now())
-		if slot, found := slots[g.id]; found {
-			next[g.id] = time.UnixMilli(slot)
+		next[g.ID] = cmp.Or(m.savedSlots[g.ID], time.Now())
+		if slot, found := slots[g.ID]; found {
+			next[g.ID] = time.UnixMilli(slot)
 		}
-		stale = stale || time.Since(next[g.id]) > g.schedule(v.settings).interval+staleAfter
+		stale = stale || time.Since(next[g.ID]) > g.Schedule(v.settings).Interval+staleAfter
 	}
 	m.savedSlots = next
 	m.slotsStale.Store(stale)
@@ -92,15 +92,15 @@ func (m *Manager) overdue(now time.Time) (most time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, g := range v.groups {
-		last := later(cmp.Or(m.savedSlots[g.id], now), m.peerSlots[g.id])
-		if r := m.runners[g.id]; r != nil && r.latest.Load() != nil {
+		last := later(cmp.Or(m.savedSlots[g.ID], now), m.peerSlots[g.ID])
+		if r := m.runners[g.ID]; r != nil && r.latest.Load() != nil {
 			c := r.latest.Load()
 			last = c.Slot
 			for i := range c.Rules {
 				most = max(most, c.Rules[i].stalledFor(now))
 			}
 		}
-		most = max(most, now.Sub(last)-g.schedule(v.settings).interval)
+		most = max(most, now.Sub(last)-g.Schedule(v.settings).Interval)
 	}
 	return most
 }

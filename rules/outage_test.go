@@ -195,23 +195,11 @@ func TestDeadMansSwitch(t *testing.T) {
 	}
 }
 
-func TestConstantExpressions(t *testing.T) {
-	for text, want := range map[string]bool{
-		"vector(1)": true, "1": true, "vector(pi()) > 0": true, "hour(vector(0))": true,
-		"up or vector(1)": false, "day_of_week() == 0": false, "vector(time())": false, "timestamp(vector(1))": false,
-	} {
-		g := settingsWith(t, fmt.Sprintf("{name: g, rules: [{alert: A, expr: %q}]}", text)).Files[0]
-		if got := g.rules[0].isConstant(); got != want {
-			t.Errorf("%s is constant: %v", text, got)
-		}
-	}
-}
-
 func TestStandbyIsInAnotherZone(t *testing.T) {
 	for _, g := range settingsWith(t, numberedGroups("")).Files {
 		p := &peers{reports: map[string]*report{}}
 		for i, zone := range []string{"a", "a", "a", "a", "b"} {
-			p.reports[nodeName(i)] = &report{Available: true, Direct: true, Zone: zone, Running: map[string]bool{g.id: i == 0}}
+			p.reports[nodeName(i)] = &report{Available: true, Direct: true, Zone: zone, Running: map[string]bool{g.ID: i == 0}}
 		}
 		if got := p.standby(g); got != nodeName(4) {
 			t.Errorf("the standby of %s is %s", g.Name, got)

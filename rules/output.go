@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/promql"
 
+	"herringbone/rules/spec"
 	"herringbone/storage/series"
 )
 
@@ -46,7 +47,7 @@ func (o *output) add(r *rule, v promql.Vector, t int64) {
 		o.describe(r)
 	}
 	o.results = append(o.results, result{r, current})
-	for _, name := range r.metrics() {
+	for _, name := range r.Metrics() {
 		o.metrics[name] = true
 	}
 }
@@ -79,8 +80,8 @@ func (o *output) append(ls labels.Labels, t int64, s *promql.Sample) {
 }
 
 // blocks reports whether the output has to be written before a rule is evaluated.
-func (o *output) blocks(r *ruleDefinition) bool {
-	return len(o.batch.Entries) >= maxBatchSeries || len(o.metrics) > 0 && r.reads(func(name string) bool { return o.metrics[name] })
+func (o *output) blocks(r *spec.RuleDefinition) bool {
+	return len(o.batch.Entries) >= maxBatchSeries || len(o.metrics) > 0 && r.Reads(func(name string) bool { return o.metrics[name] })
 }
 
 // settle tells the rules the outcome of the write.
@@ -99,7 +100,7 @@ func (o *output) settle(written *series.Written, err error) {
 			continue
 		}
 		r.written = res.series
-		if len(res.series) > 0 && (attributed < rejected || slices.ContainsFunc(r.metrics(), func(name string) bool { return written.RejectedOf[name] > 0 })) {
+		if len(res.series) > 0 && (attributed < rejected || slices.ContainsFunc(r.Metrics(), func(name string) bool { return written.RejectedOf[name] > 0 })) {
 			r.err = rejection
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"herringbone/internal/work"
+	"herringbone/rules/spec"
 )
 
 const (
@@ -138,10 +139,10 @@ func (a *assignment) update(ctx context.Context) error {
 	}
 	var lost []*runner
 	for _, r := range a.stop(func(r *runner) bool {
-		g := v.byID[r.group.id]
-		return g == nil || g.deletion != r.group.deletion || g.definition != r.group.definition || g.schedule(v.settings) != r.schedule || !p.owns(g)
+		g := v.byID[r.group.ID]
+		return g == nil || g.Deletion != r.group.Deletion || g.Definition() != r.group.Definition() || g.Schedule(v.settings) != r.schedule || !p.owns(g)
 	}) {
-		switch g := v.byID[r.group.id]; {
+		switch g := v.byID[r.group.ID]; {
 		case a.deleted(r.group):
 			a.metrics.forget(r.group)
 		case g == nil:
@@ -154,8 +155,8 @@ func (a *assignment) update(ctx context.Context) error {
 		}
 	}
 	a.suspend(ctx, lost)
-	return a.takeOver(ctx, slices.DeleteFunc(slices.Clone(v.groups), func(g *Group) bool {
-		return a.runners[g.id] != nil || !p.owns(g) || p.runsElsewhere(g)
+	return a.takeOver(ctx, slices.DeleteFunc(slices.Clone(v.groups), func(g *spec.Group) bool {
+		return a.runners[g.ID] != nil || !p.owns(g) || p.runsElsewhere(g)
 	}))
 }
 
@@ -170,8 +171,8 @@ func (m *Manager) suspend(ctx context.Context, stopped []*runner) {
 		last := r.latest.Load()
 		m.keepCopy(r.group, last)
 		m.mu.Lock()
-		m.peerSlots[r.group.id] = last.Slot
-		r.stopped, m.suspended[r.group.id] = time.Now(), r
+		m.peerSlots[r.group.ID] = last.Slot
+		r.stopped, m.suspended[r.group.ID] = time.Now(), r
 		m.mu.Unlock()
 	}
 	ctx, cancel := cancelWhen(context.WithoutCancel(ctx), m.databaseDown, catalogTimeout)
@@ -180,18 +181,18 @@ func (m *Manager) suspend(ctx context.Context, stopped []*runner) {
 }
 
 // claim sets the groups that this node reports as its own: those that are running, and those that it is about to start.
-func (m *Manager) claim(starting ...*Group) {
+func (m *Manager) claim(starting ...*spec.Group) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.claimed = slices.Collect(maps.Keys(m.runners))
 	for _, g := range starting {
-		m.claimed = append(m.claimed, g.id)
+		m.claimed = append(m.claimed, g.ID)
 	}
 }
 
 // reserve returns the groups that no other node claims. Nodes can briefly disagree about the owner of a group. Each one
 // publishes its claim before it reads the others, so at least one of two competitors sees the conflict and backs off.
-func (m *Manager) reserve(ctx context.Context, groups []*Group) ([]*Group, error) {
+func (m *Manager) reserve(ctx context.Context, groups []*spec.Group) ([]*spec.Group, error) {
 	if len(groups) == 0 {
 		return groups, nil
 	}
@@ -209,14 +210,14 @@ func (m *Manager) reserve(ctx context.Context, groups []*Group) ([]*Group, error
 	return slices.DeleteFunc(groups, m.peers().runsElsewhere), nil
 }
 
-func (a *assignment) takeOver(ctx context.Context, groups []*Group) error {
+func (a *assignment) takeOver(ctx context.Context, groups []*spec.Group) error {
 	groups, err := a.reserve(ctx, groups)
 	if len(groups) == 0 {
 		return err
 	}
 	saved, unreadable, err := a.statesForTakeover(ctx, groups)
 	if err != nil { // The others are tried again.
-		groups = slices.DeleteFunc(groups, func(g *Group) bool { return saved[g.id] == nil })
+		groups = slices.DeleteFunc(groups, func(g *spec.Group) bool { return saved[g.ID] == nil })
 	}
 	if len(groups) == 0 || ctx.Err() != nil {
 		return err
@@ -225,7 +226,7 @@ func (a *assignment) takeOver(ctx context.Context, groups []*Group) error {
 		a.opts.Logger.Error("the checkpoint of a rule group is unreadable, so its alerts start from scratch", "tenant", g.Tenant, "file", g.Namespace, "group", g.Name)
 	}
 	for _, g := range groups {
-		a.start(ctx, g, saved[g.id], nil)
+		a.start(ctx, g, saved[g.ID], nil)
 	}
 	a.opts.Logger.Info("evaluating rule groups", "started", len(groups), "restored", len(saved))
 	if a.expired || a.offline() || err != nil {
@@ -237,14 +238,14 @@ func (a *assignment) takeOver(ctx context.Context, groups []*Group) error {
 	return a.opts.Catalog.ExpireRuleCheckpoints(limited)
 }
 
-func (a *assignment) start(ctx context.Context, g *Group, from *checkpoint, previous *runner) {
+func (a *assignment) start(ctx context.Context, g *spec.Group, from *checkpoint, previous *runner) {
 	r := a.newRunner(ctx, g, from, previous)
 	ctx, r.cancel = context.WithCancel(ctx)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.runners[g.id] = r
-	delete(a.suspended, g.id)
-	delete(a.copies, g.id)
+	a.runners[g.ID] = r
+	delete(a.suspended, g.ID)
+	delete(a.copies, g.ID)
 	go r.run(ctx)
 }
 
@@ -265,7 +266,7 @@ func (m *Manager) stop(match func(*runner) bool) (stopped []*runner) {
 		case <-waiting.Done():
 		}
 		m.mu.Lock()
-		delete(m.runners, r.group.id)
+		delete(m.runners, r.group.ID)
 		m.mu.Unlock()
 	}
 	return stopped

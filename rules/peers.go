@@ -8,6 +8,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"herringbone/rules/spec"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
@@ -46,18 +47,18 @@ type peers struct {
 }
 
 // hasGroup reports whether the node knows a group. All nodes know the groups of the API, but their rule files can differ.
-func (r *report) hasGroup(g *Group) bool { return !g.fromFile || r.Files[g.id] }
+func (r *report) hasGroup(g *spec.Group) bool { return !g.FromFile || r.Files[g.ID] }
 
 // rank selects a node for a group by rendezvous hashing, so that few groups move when a node comes or
 // goes. It returns "" if none is eligible.
-func (p *peers) rank(g *Group, eligible, preferred func(*report) bool) (first string) {
+func (p *peers) rank(g *spec.Group, eligible, preferred func(*report) bool) (first string) {
 	const preference = 1 << 63 // It is not part of the hash, so any preferred node beats all others.
 	var best uint64
 	for node, r := range p.reports {
 		if !eligible(r) {
 			continue
 		}
-		score := xxhash.Sum64String(node+g.id) >> 1
+		score := xxhash.Sum64String(node+g.ID) >> 1
 		if preferred(r) {
 			score |= preference
 		}
@@ -69,17 +70,17 @@ func (p *peers) rank(g *Group, eligible, preferred func(*report) bool) (first st
 }
 
 // owner returns the node that should evaluate a group, or "". It prefers those that can deliver the group's alerts.
-func (p *peers) owner(g *Group) string {
+func (p *peers) owner(g *spec.Group) string {
 	eligible := func(r *report) bool { return r.Available && r.hasGroup(g) }
 	return p.rank(g, eligible, func(r *report) bool { return r.Notifies[g.Tenant] })
 }
 
 // owns reports whether this node should evaluate a group.
-func (p *peers) owns(g *Group) bool { return p.owner(g) == p.self }
+func (p *peers) owns(g *spec.Group) bool { return p.owner(g) == p.self }
 
 // standby returns the node that should copy the checkpoints of a group that a peer claims, or "". It prefers another zone.
 // The standby need not be available, because a fenced node takes over if the last node with the database is lost.
-func (p *peers) standby(g *Group) string {
+func (p *peers) standby(g *spec.Group) string {
 	running := p.reports[p.claimant(g)]
 	if running == nil {
 		return ""
@@ -89,9 +90,9 @@ func (p *peers) standby(g *Group) string {
 }
 
 // claimant returns another node that claims a group, or "".
-func (p *peers) claimant(g *Group) string {
+func (p *peers) claimant(g *spec.Group) string {
 	for node, r := range p.reports {
-		if node != p.self && r.Running[g.id] {
+		if node != p.self && r.Running[g.ID] {
 			return node
 		}
 	}
@@ -99,10 +100,10 @@ func (p *peers) claimant(g *Group) string {
 }
 
 // runsElsewhere reports whether another node claims a group.
-func (p *peers) runsElsewhere(g *Group) bool { return p.claimant(g) != "" }
+func (p *peers) runsElsewhere(g *spec.Group) bool { return p.claimant(g) != "" }
 
 // lacksEverywhere reports whether it is known that no node has a group, such as one from a file of a query node.
-func (p *peers) lacksEverywhere(g *Group) bool {
+func (p *peers) lacksEverywhere(g *spec.Group) bool {
 	for _, r := range p.reports {
 		if r.hasGroup(g) {
 			return false
@@ -125,10 +126,10 @@ func (m *Manager) report() *report {
 	r.Senders, r.Late = m.senders.report()
 	v := m.view.Load()
 	for _, g := range v.groups {
-		alerting := v.settings.alerting(m.opts.Limits(g.Tenant).Alertmanager)
+		alerting := v.settings.AlertingOf(m.opts.Limits(g.Tenant).Alertmanager)
 		r.Notifies[g.Tenant] = len(alerting.AlertmanagerConfigs) > 0
-		if g.fromFile {
-			r.Files[g.id] = true
+		if g.FromFile {
+			r.Files[g.ID] = true
 		}
 	}
 	if m.handoverOverdue() {
@@ -216,7 +217,7 @@ func (m *Manager) discountOutage(others []*report) {
 func (m *Manager) reportInterval(others []*report) time.Duration {
 	standalone := len(others) == 0 && !m.opts.Cluster
 	if standalone { // Only this node's next process reads the report.
-		return min(reportTerm/3, m.settings.Load().retryWindow())
+		return min(reportTerm/3, m.settings.Load().RetryWindow())
 	}
 	return saveEvery
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 	"golang.org/x/sync/semaphore"
 
+	"herringbone/rules/spec"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
@@ -30,11 +31,11 @@ func (w *world) count() (n int) {
 
 func (w *world) state(m *Manager) *checkpoint {
 	g := m.settings.Load().Files[0]
-	states, err := m.states(w.t.Context(), []*Group{g})
-	if err != nil || states[g.id] == nil {
+	states, err := m.states(w.t.Context(), []*spec.Group{g})
+	if err != nil || states[g.ID] == nil {
 		w.t.Fatalf("no state: %v", err)
 	}
-	return states[g.id]
+	return states[g.ID]
 }
 
 func TestLastingFailureIsReported(t *testing.T) {
@@ -131,20 +132,9 @@ func TestInputsAreMatchedByLabels(t *testing.T) {
 	} {
 		groups := settingsWith(t, "{name: a, rules: [{record: x, expr: '"+expr+"'}]}\n---\n"+
 			"{name: b, rules: [{record: r, expr: up, labels: {g: '1'}}, {alert: A, expr: up, labels: {t: '{{ 1 }}'}}]}").Files
-		if got := len(groups[0].rules[0].inputs(writersOf(groups[1:])["t"])); got != want {
+		if got := len(findInputs(&groups[0].ParsedRules[0], writersOf(groups[1:])["t"])); got != want {
 			t.Errorf("%s: %d inputs", expr, got)
 		}
-	}
-}
-
-func TestStoredExpressionsKeepTheirRegexps(t *testing.T) {
-	const text = "sum(rate({a=~ # why\n '1', b!~`\\d\"+`, c=\"0\"}[5m])) / on() x{d=~\"\"} + info(up, {e=~\"é.+\"}) + {f!~''} + {g!~'|x'}"
-	want, err := storedParser.Parser.ParseExpr(text)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got, err := storedParser.ParseExpr(text); err != nil || got.String() != want.String() {
-		t.Errorf("got %v, %v, want %v", got, err, want)
 	}
 }
 
@@ -165,10 +155,10 @@ func TestTenantMemoryIsLimited(t *testing.T) {
 			t.Errorf("still reserved: %v", m.memory.used)
 		}
 
-		large, v := &Group{Namespace: "new", size: maxExpandedBytes}, &view{stored: map[catalog.RuleGroup]*Group{}}
+		large, v := &spec.Group{Namespace: "new", Size: spec.MaxExpandedBytes}, &view{stored: map[catalog.RuleGroup]*spec.Group{}}
 		m.view.Store(v)
 		var rows []catalog.RuleGroup
-		for i := range maxTenantBytes / maxExpandedBytes {
+		for i := range maxTenantBytes / spec.MaxExpandedBytes {
 			rows = append(rows, catalog.RuleGroup{Name: fmt.Sprint(i)})
 			v.stored[rows[i]] = large
 		}
@@ -191,9 +181,9 @@ func (c smallCatalog) SaveRuleCheckpoints(ctx context.Context, list []catalog.Ru
 
 func TestLargeCheckpointDoesNotBlockOthers(t *testing.T) {
 	w := newWorld(t, "")
-	s := &checkpoints{saving: semaphore.NewWeighted(1), catalog: smallCatalog{worldCatalog{world: w}}, checkTenant: func(context.Context, *Group) error { return nil }, unsaved: map[string]*unsavedCheckpoint{}}
-	s.put(&Group{id: "large"}, &checkpoint{Rules: []savedRule{{Key: strings.Repeat("x", maxSharedBytes)}}})
-	s.put(&Group{id: "small"}, &checkpoint{})
+	s := &checkpoints{saving: semaphore.NewWeighted(1), catalog: smallCatalog{worldCatalog{world: w}}, checkTenant: func(context.Context, *spec.Group) error { return nil }, unsaved: map[string]*unsavedCheckpoint{}}
+	s.put(&spec.Group{ID: "large"}, &checkpoint{Rules: []savedRule{{Key: strings.Repeat("x", maxSharedBytes)}}})
+	s.put(&spec.Group{ID: "small"}, &checkpoint{})
 	if err := s.save(t.Context()); err == nil || len(w.checkpoints) != 1 || len(s.unsaved) != 1 {
 		t.Errorf("%d saved, %d unsaved, %v", len(w.checkpoints), len(s.unsaved), err)
 	}
@@ -228,7 +218,7 @@ func TestBackfillOrder(t *testing.T) {
 ---
 {name: i, rules: [{record: f, expr: e}, {record: e, expr: up}, {record: p, expr: q}, {record: q, expr: p}]}`).Files
 	var order string
-	if VisitInBackfillOrder(groups, func(g *Group, i int) { order += g.Rules[i].Record }); order != "abcdzxefpq" {
+	if VisitInBackfillOrder(groups, func(g *spec.Group, i int) { order += g.Rules[i].Record }); order != "abcdzxefpq" {
 		t.Errorf("the order is %s", order)
 	}
 }

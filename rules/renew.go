@@ -47,14 +47,14 @@ func (r *runner) renewAlerts() {
 	r.state.Lock()
 	defer r.state.Unlock()
 	for _, st := range r.rules {
-		outdated := now.Sub(st.Last) >= maxRenewal+r.schedule.interval
+		outdated := now.Sub(st.Last) >= maxRenewal+r.schedule.Interval
 		// A constant rule is a dead man's switch: its alert says that rules are being evaluated.
-		untrue := st.isConstant() && !r.evaluating.Load()
+		untrue := st.IsConstant() && !r.evaluating.Load()
 		if st.saved.Broken || outdated || untrue || now.Before(st.renewAt) {
 			continue
 		}
-		due, updated := renewedAlerts(st.saved.Alerts, now, s.validFor(r.schedule))
+		due, updated := renewedAlerts(st.saved.Alerts, now, s.ValidFor(r.schedule))
 		st.saved.Alerts, st.renewAt = updated, now.Add(s.ResendDelay)
-		r.notify(s, st.ruleDefinition, due)
+		r.notify(s, st.RuleDefinition, due)
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"herringbone/rules/spec"
 	"herringbone/storage/series"
 )
 
@@ -42,14 +43,14 @@ const (
 // Nor may it refer to the range of its query.
 func (r *runner) repairable(st *ruleState) bool {
 	retained := r.opts.Retained(r.group.Tenant)
-	if retained > 0 && st.reach >= retained {
+	if retained > 0 && st.Reach >= retained {
 		return false
 	}
 	v := r.view.Load()
-	self := func(in input) bool { return in.group.id == r.group.id && in.index == st.index }
-	follows := func(in input) bool { return in.group.id == r.group.id && in.index > st.index }
-	readsLaterRule := slices.ContainsFunc(v.inputsOf(r.group.Tenant, st.ruleDefinition), follows)
-	if st.unbounded || st.usesRange || readsLaterRule {
+	self := func(in input) bool { return in.group.ID == r.group.ID && in.index == st.index }
+	follows := func(in input) bool { return in.group.ID == r.group.ID && in.index > st.index }
+	readsLaterRule := slices.ContainsFunc(v.inputsOf(r.group.Tenant, st.RuleDefinition), follows)
+	if st.Unbounded || st.UsesRange || readsLaterRule {
 		return false
 	}
 	readsItself := v.mayRead(input{group: r.group, index: st.index}, self)
@@ -58,20 +59,20 @@ func (r *runner) repairable(st *ruleState) bool {
 
 // inputsLostUntil returns the time up to which a rule's slots read or wrote something that may have been deleted, expired or
 // replaced by aggregates since their first evaluation.
-func (r *runner) inputsLostUntil(ctx context.Context, st *ruleState, set *Settings) (time.Time, error) {
+func (r *runner) inputsLostUntil(ctx context.Context, st *ruleState, set *spec.Settings) (time.Time, error) {
 	// The first evaluation did not start before its slot, so it saw every delete that had taken effect by then.
 	lostUntil, err := r.deleteTimes.effectiveBy(ctx, r.group.Tenant)
 	if retained := r.opts.Retained(r.group.Tenant); retained > 0 {
-		readsBack := r.schedule.offset + st.reach + set.LookbackDelta
+		readsBack := r.schedule.Offset + st.Reach + set.LookbackDelta
 		lostUntil = later(lostUntil, time.Now().Add(readsBack-retained))
 	}
 	return lostUntil, err
 }
 
 // repairRounds returns the times of a tenant's rounds. They differ between tenants, which spreads the load.
-func repairRounds(t series.Tenant) schedule {
+func repairRounds(t series.Tenant) spec.Schedule {
 	seconds := xxhash.Sum64String(string(t)) % uint64(repairEvery/time.Second)
-	return schedule{interval: repairEvery, phase: time.Duration(seconds) * time.Second}
+	return spec.Schedule{Interval: repairEvery, Phase: time.Duration(seconds) * time.Second}
 }
 
 // lateSamples has the timestamp of a tenant's oldest late sample for each round that has one, both in Unix milliseconds.
@@ -80,7 +81,7 @@ type lateSamples map[int64]int64
 
 // add notes a sample for the first round that all other nodes will hear of in time.
 func (l lateSamples) add(t series.Tenant, timestamp int64, now time.Time) {
-	round := repairRounds(t).after(now.Add(reportTerm)).UnixMilli()
+	round := repairRounds(t).After(now.Add(reportTerm)).UnixMilli()
 	l[round] = earliest(l[round], timestamp)
 }
 
@@ -122,10 +123,11 @@ func (r *runner) restoreRepair(st *ruleState) {
 	if st.Record == "" {
 		return
 	}
-	version := xxhash.Sum64String(fmt.Sprint(r.schedule, st.text))
+	sc := r.schedule
+	version := xxhash.Sum64String(fmt.Sprintf("{%d %d %d}%s", sc.Interval, sc.Phase, sc.Offset, st.Text)) // It is saved, so the text must not change.
 	st.repair = st.saved.Repair
 	if st.repair.Version != version {
-		st.repair = repairState{Version: version, Since: st.Last, Round: repairRounds(r.group.Tenant).atOrBefore(time.Now())}
+		st.repair = repairState{Version: version, Since: st.Last, Round: repairRounds(r.group.Tenant).AtOrBefore(time.Now())}
 	}
 }
 
@@ -142,7 +144,7 @@ func (r *runner) updateRepair(st *ruleState, h horizon, round time.Time) {
 	sc, next := r.schedule, st.repair.Next
 	if !round.Equal(st.repair.Round) {
 		if oldest := r.senders.oldestLate(r.group.Tenant, st.repair.Round, round); oldest != 0 {
-			first := sc.after(time.UnixMilli(oldest - 1).Add(sc.offset)) // The first slot that can read the sample.
+			first := sc.After(time.UnixMilli(oldest - 1).Add(sc.Offset)) // The first slot that can read the sample.
 			if next.IsZero() || first.Before(next) {
 				next = first
 			}
@@ -153,11 +155,11 @@ func (r *runner) updateRepair(st *ruleState, h horizon, round time.Time) {
 		if !next.After(st.Last) {
 			st.repairReport.include(next)
 		}
-		if tooOld := earlier(sc.atOrBefore(h.now.Add(-h.MaxCatchUp)), st.Last); !next.After(tooOld) {
+		if tooOld := earlier(sc.AtOrBefore(h.now.Add(-h.MaxCatchUp)), st.Last); !next.After(tooOld) {
 			st.repair.Since = later(st.repair.Since, tooOld)
 			st.repairReport.reason = keptTooOld
 		}
-		next = later(next, sc.after(st.repair.Since))
+		next = later(next, sc.After(st.repair.Since))
 	}
 	if next.After(st.Last) {
 		next = time.Time{}
@@ -187,8 +189,8 @@ func (r *runner) planRepair(st *ruleState, h horizon, inputs sources) *task {
 	if !inputs.repaired(st.repair.Round) {
 		return nil
 	}
-	if first := inputs.firstConsistent(st.reach); slot.Before(first) {
-		st.repair.Since = earlier(r.schedule.atOrBefore(first.Add(-1)), st.Last) // updateRepair continues after that.
+	if first := inputs.firstConsistent(st.Reach); slot.Before(first) {
+		st.repair.Since = earlier(r.schedule.AtOrBefore(first.Add(-1)), st.Last) // updateRepair continues after that.
 		st.repairReport.reason = keptInput
 		return nil
 	}
@@ -224,7 +226,7 @@ func (r *runner) settleRepair(t *task) {
 func (list sources) firstConsistent(reach time.Duration) (first time.Time) {
 	for _, s := range list {
 		if !s.repair.Since.IsZero() {
-			first = later(first, s.schedule.after(s.repair.Since).Add(reach-s.repairLead))
+			first = later(first, s.schedule.After(s.repair.Since).Add(reach-s.repairLead))
 		}
 	}
 	return first

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"herringbone/rules/spec"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
@@ -87,12 +88,12 @@ func TestRepairWritesNothingOnceADeleteHasBegun(t *testing.T) {
 
 func TestReadersSkipWhatWasTooOldToRepair(t *testing.T) {
 	now := time.Now().Truncate(time.Minute)
-	r := &runner{schedule: schedule{interval: time.Minute}}
-	st := &ruleState{ruleDefinition: &ruleDefinition{}, progress: progressAt(now), repair: repairState{Round: now, Next: now.Add(-65 * time.Minute)}}
+	r := &runner{schedule: spec.Schedule{Interval: time.Minute}}
+	st := &ruleState{RuleDefinition: &spec.RuleDefinition{}, progress: progressAt(now), repair: repairState{Round: now, Next: now.Add(-65 * time.Minute)}}
 	st.Record = "r:raw"
-	st.repairer.rule = newRule(st.ruleDefinition)
-	r.Manager, r.group = &Manager{memory: &stateMemory{limit: maxStateBytes, used: map[allowance]int64{}}}, &Group{fromFile: true}
-	r.updateRepair(st, horizon{Settings: &Settings{MaxCatchUp: time.Hour}, now: now, arrived: now}, now)
+	st.repairer.rule = newRule(st.RuleDefinition)
+	r.Manager, r.group = &Manager{memory: &stateMemory{limit: maxStateBytes, used: map[allowance]int64{}}}, &spec.Group{FromFile: true}
+	r.updateRepair(st, horizon{Settings: &spec.Settings{MaxCatchUp: time.Hour}, now: now, arrived: now}, now)
 	inputs := sources{{ruleProgress: ruleProgress{repair: st.repair}, schedule: r.schedule}}
 	if got, want := inputs.firstConsistent(15*time.Minute), now.Add(-44*time.Minute); !got.Equal(want) {
 		t.Errorf("a reader of 15 minutes is repaired from %v, want %v", got, want)
@@ -127,8 +128,8 @@ func TestRepairDoesNotMixOldAndNewSeries(t *testing.T) {
 }
 
 func TestOutputSelector(t *testing.T) {
-	d := settingsWith(t, `{name: g, labels: {team: 'a"b'}, rules: [{record: 'r:x', expr: x, labels: {q: "0.9"}}]}`).Files[0].rules[0]
-	if got, want := d.outputSelector(), `{__name__="r:x",q="0.9",team="a\"b"}`; got != want {
+	d := settingsWith(t, `{name: g, labels: {team: 'a"b'}, rules: [{record: 'r:x', expr: x, labels: {q: "0.9"}}]}`).Files[0].ParsedRules[0]
+	if got, want := outputSelector(&d), `{__name__="r:x",q="0.9",team="a\"b"}`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

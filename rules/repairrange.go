@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"herringbone/rules/spec"
 	"herringbone/storage/series"
 )
 
@@ -46,17 +47,17 @@ func (r *runner) evalRepair(ctx context.Context, t *task, e *evaluation) (promql
 	}
 	p := &rangeRepair{runner: r, task: t, evaluation: e, first: t.slot}
 	if !p.first.After(lostUntil) {
-		t.keptUntil = earlier(r.schedule.atOrBefore(lostUntil), t.until)
+		t.keptUntil = earlier(r.schedule.AtOrBefore(lostUntil), t.until)
 		t.keptBecause = keptInputsLost
-		p.first = r.schedule.after(t.keptUntil)
+		p.first = r.schedule.After(t.keptUntil)
 	}
 	if p.first.After(t.until) {
 		return nil, nil
 	}
-	p.slots = int(t.until.Sub(p.first)/r.schedule.interval) + 1
+	p.slots = int(t.until.Sub(p.first)/r.schedule.Interval) + 1
 
 	visible := map[string][]bool{} // By series and slot.
-	err = p.query(ctx, t.rule.outputSelector(), func(stored promql.Matrix) error {
+	err = p.query(ctx, outputSelector(t.rule.RuleDefinition), func(stored promql.Matrix) error {
 		for i := range stored {
 			visible[string(stored[i].Metric.Bytes(nil))] = p.slotsOf(&stored[i])
 		}
@@ -65,7 +66,7 @@ func (r *runner) evalRepair(ctx context.Context, t *task, e *evaluation) (promql
 	if err != nil {
 		return nil, err
 	}
-	err = p.query(ctx, t.rule.text, func(result promql.Matrix) error {
+	err = p.query(ctx, t.rule.Text, func(result promql.Matrix) error {
 		if p.overtaken() {
 			return errOutdated
 		}
@@ -91,23 +92,23 @@ func (p *rangeRepair) overtaken() bool {
 
 // outputSelector selects the series of a recording rule. It can also match those of another rule with the same name, which prevents
 // repairs.
-func (d *ruleDefinition) outputSelector() string {
+func outputSelector(d *spec.RuleDefinition) string {
 	matchers := []*labels.Matcher{{Type: labels.MatchEqual, Name: labels.MetricName, Value: d.Record}}
-	d.labels.Range(func(l labels.Label) {
+	d.LabelSet.Range(func(l labels.Label) {
 		matchers = append(matchers, &labels.Matcher{Type: labels.MatchEqual, Name: l.Name, Value: l.Value})
 	})
 	return (&parser.VectorSelector{LabelMatchers: matchers}).String()
 }
 
 func (p *rangeRepair) slot(i int) time.Time {
-	return p.first.Add(time.Duration(i) * p.schedule.interval)
+	return p.first.Add(time.Duration(i) * p.schedule.Interval)
 }
 
 // queryTime returns the time of a slot's samples.
-func (p *rangeRepair) queryTime(i int) time.Time { return p.slot(i).Add(-p.schedule.offset) }
+func (p *rangeRepair) queryTime(i int) time.Time { return p.slot(i).Add(-p.schedule.Offset) }
 
 func (p *rangeRepair) query(ctx context.Context, expr string, use func(promql.Matrix) error) error {
-	return p.opts.Engine()(p.group.asSource(ctx), p.group.Tenant, expr, p.queryTime(0), p.queryTime(p.slots-1), p.schedule.interval, func(v parser.Value, _ annotations.Annotations) error {
+	return p.opts.Engine()(p.group.AsSource(ctx), p.group.Tenant, expr, p.queryTime(0), p.queryTime(p.slots-1), p.schedule.Interval, func(v parser.Value, _ annotations.Annotations) error {
 		matrix, ok := v.(promql.Matrix)
 		if !ok {
 			return fmt.Errorf("range query returned a %s", v.Type())
@@ -119,7 +120,7 @@ func (p *rangeRepair) query(ctx context.Context, expr string, use func(promql.Ma
 // slotsOf returns for each slot whether a series has a sample there.
 func (p *rangeRepair) slotsOf(s *promql.Series) []bool {
 	present := make([]bool, p.slots)
-	start, step := p.queryTime(0).UnixMilli(), p.schedule.interval.Milliseconds()
+	start, step := p.queryTime(0).UnixMilli(), p.schedule.Interval.Milliseconds()
 	for _, f := range s.Floats {
 		present[(f.T-start)/step] = true
 	}

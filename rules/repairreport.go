@@ -62,6 +62,6 @@ func (r *runner) reportRepair(st *ruleState, until time.Time, err error) {
 		return
 	}
 	// The range has the timestamps of the results. The message advises no backfill, which would overwrite those that were kept to protect them.
-	r.log.Warn("results were not corrected for late samples", "rule", st.name(), "outcome", outcome,
-		"start", report.from.Add(-r.schedule.offset).UTC(), "end", keptUntil.Add(-r.schedule.offset).UTC(), "reason", cmp.Or(report.reason, keptEarlier))
+	r.log.Warn("results were not corrected for late samples", "rule", st.Name(), "outcome", outcome,
+		"start", report.from.Add(-r.schedule.Offset).UTC(), "end", keptUntil.Add(-r.schedule.Offset).UTC(), "reason", cmp.Or(report.reason, keptEarlier))
 }

@@ -15,13 +15,8 @@ import (
 	"github.com/prometheus/prometheus/schema"
 
 	"herringbone/internal/human"
+	"herringbone/rules/spec"
 	"herringbone/storage/series"
-)
-
-// The series that alerting rules write.
-const (
-	alertsMetric   = "ALERTS"
-	forStateMetric = "ALERTS_FOR_STATE"
 )
 
 // maxAlertBytes bounds the labels and annotations of all alerts of a rule.
@@ -42,7 +37,7 @@ func seriesOf(v promql.Vector) seriesSet {
 
 // rule is a rule with its state. It belongs to one goroutine.
 type rule struct {
-	*ruleDefinition
+	*spec.RuleDefinition
 
 	// One of these is set. The AlertingRule has no labels or annotations of its own. It receives the label sets that
 	// result from the templates, which is what allows restore to put saved alerts back.
@@ -58,22 +53,14 @@ type rule struct {
 	lane     int   // Whose allowance that counts toward.
 }
 
-func newRule(d *ruleDefinition) *rule {
-	r, unused := &rule{ruleDefinition: d}, &parser.NumberLiteral{} // eval runs the query itself.
+func newRule(d *spec.RuleDefinition) *rule {
+	r, unused := &rule{RuleDefinition: d}, &parser.NumberLiteral{} // eval runs the query itself.
 	if none := labels.EmptyLabels(); d.Alert != "" {
 		r.alerting = promrules.NewAlertingRule(d.Alert, unused, time.Duration(d.For), time.Duration(d.KeepFiringFor), none, none, none, "", true, slog.New(slog.DiscardHandler))
 	} else {
-		r.recording = promrules.NewRecordingRule(d.Record, unused, d.labels)
+		r.recording = promrules.NewRecordingRule(d.Record, unused, d.LabelSet)
 	}
 	return r
-}
-
-// metrics returns the names of the metrics that the rule writes.
-func (d *ruleDefinition) metrics() []string {
-	if d.Alert != "" {
-		return []string{alertsMetric, forStateMetric}
-	}
-	return []string{d.Record}
 }
 
 // constant is a query function with a known result.
@@ -83,7 +70,7 @@ func constant(v promql.Vector) promrules.QueryFunc {
 
 // evaluation holds the inputs of one evaluation of a rule.
 type evaluation struct {
-	*Settings
+	*spec.Settings
 	slot       time.Time
 	offset     time.Duration
 	unobserved time.Duration // See rule.postpone.
@@ -97,7 +84,7 @@ type evaluation struct {
 
 // eval returns the samples that the rule produces. If a query fails, the rule's state does not change.
 func (r *rule) eval(ctx context.Context, e *evaluation) (promql.Vector, error) {
-	result, err := e.query(ctx, r.text, e.slot.Add(-e.offset))
+	result, err := e.query(ctx, r.Text, e.slot.Add(-e.offset))
 	switch {
 	case err != nil:
 		return nil, err
@@ -113,7 +100,7 @@ func (r *rule) eval(ctx context.Context, e *evaluation) (promql.Vector, error) {
 	t, size := &templates{evaluation: e, alert: r.Alert}, uint64(0)
 	var cost int64
 	for i := range result {
-		ls, notes, err := t.apply(expanding, r.ruleDefinition, result[i])
+		ls, notes, err := t.apply(expanding, r.RuleDefinition, result[i])
 		if err != nil {
 			return nil, err
 		}
@@ -152,7 +139,7 @@ func (r *rule) eval(ctx context.Context, e *evaluation) (promql.Vector, error) {
 
 // record returns the samples that a recording rule makes of a query's result.
 func (r *rule) record(ctx context.Context, e *evaluation, result promql.Vector) (promql.Vector, error) {
-	added := int64(len(r.Record)) + int64(r.labels.ByteSize())
+	added := int64(len(r.Record)) + int64(r.LabelSet.ByteSize())
 	addsTypeAndUnit := r.Metadata != nil && e.TypeAndUnitLabels
 	if addsTypeAndUnit {
 		added += int64(len(r.Metadata.Type) + len(r.Metadata.Unit))
@@ -240,8 +227,8 @@ func (r *rule) restore(ctx context.Context, saved []savedAlert) error {
 		if a.state() != promrules.StateInactive {
 			b := labels.NewBuilder(a.Labels)
 			written = append(written,
-				promql.Sample{Metric: b.Set(labels.MetricName, forStateMetric).Labels()},
-				promql.Sample{Metric: b.Set(labels.MetricName, alertsMetric).Set("alertstate", a.state().String()).Labels()})
+				promql.Sample{Metric: b.Set(labels.MetricName, spec.ForStateMetric).Labels()},
+				promql.Sample{Metric: b.Set(labels.MetricName, spec.AlertsMetric).Set("alertstate", a.state().String()).Labels()})
 		}
 	}
 	r.written = seriesOf(written)
@@ -253,7 +240,7 @@ func (r *rule) restore(ctx context.Context, saved []savedAlert) error {
 func withCurrentLabels(saved []savedAlert) []savedAlert {
 	alerts := slices.Clone(saved)
 	for i := range alerts {
-		alerts[i].Labels = withoutTypeAndUnit(alerts[i].Labels)
+		alerts[i].Labels = spec.WithoutTypeAndUnit(alerts[i].Labels)
 	}
 	slices.SortFunc(alerts, func(a, b savedAlert) int {
 		return cmp.Or(labels.Compare(a.Labels, b.Labels), b.ActiveAt.Compare(a.ActiveAt))

@@ -13,19 +13,6 @@ import (
 	"herringbone/storage/series"
 )
 
-func TestDefinitionRoundTrips(t *testing.T) {
-	for _, prefix := range []string{"", " ", "\t", "\n", "\n  ", "\n\t", "\r\n"} {
-		expr := prefix + "vector(1)\n> 0\n"
-		for _, note := range []string{expr, prefix, "\u2028a\nb", "a\n\tb \n\n", "<<", "null", "1"} {
-			g := settingsWith(t, fmt.Sprintf("{name: g, interval: 2m, query_offset: 0s, limit: 1, labels: {a: %[2]q}, rules: "+
-				"[{alert: A, expr: %[1]q, for: 1m, keep_firing_for: 3m, labels: {b: %[2]q}, annotations: {c: %[2]q}}, {record: r, expr: %[1]q, metadata: {type: gauge, unit: %[2]q, help: %[2]q}}]}", expr, note)).Files[0]
-			if diff := cmp.Diff(g.RuleGroup, settingsWith(t, g.Definition()).Files[0].RuleGroup); diff != "" {
-				t.Errorf("%q, %q (-want +got):\n%s", expr, note, diff)
-			}
-		}
-	}
-}
-
 // TestRetainedAlertsAreLimited evaluates rules that have a different alert every second.
 func TestRetainedAlertsAreLimited(t *testing.T) {
 	large := "annotations: {a: " + strings.Repeat("x", 1<<20) + "}"
@@ -41,7 +28,7 @@ func TestRetainedAlertsAreLimited(t *testing.T) {
 		{large, 0, 34, false},
 	} {
 		s := settingsWith(t, "{name: g, rules: [{alert: A, expr: input, "+c.fields+"}]}")
-		r, failed, recovered := newRule(&s.Files[0].rules[0]), false, false
+		r, failed, recovered := newRule(&s.Files[0].ParsedRules[0]), false, false
 		for i := range 50 {
 			v := promql.Vector{{Metric: labels.FromStrings("id", fmt.Sprint(i))}}
 			_, err := r.eval(t.Context(), &evaluation{Settings: &s, slot: time.Unix(int64(1e9+i), 0), maxAlerts: c.maxAlerts, query: constant(v)})
@@ -63,7 +50,7 @@ func typedSeries() promql.Vector {
 
 func TestAlertsHaveNoTypeAndUnit(t *testing.T) {
 	s := settingsWith(t, "{name: g, labels: {__unit__: seconds, id: ''}, rules: [{alert: A, expr: x, annotations: {a: '{{ $labels.__type__ }}'}}]}")
-	r := newRule(&s.Files[0].rules[0])
+	r := newRule(&s.Files[0].ParsedRules[0])
 	if _, err := r.eval(t.Context(), &evaluation{Settings: &s, slot: time.Unix(1e9, 0), query: constant(typedSeries()), yield: func() {}}); err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +62,7 @@ func TestAlertsHaveNoTypeAndUnit(t *testing.T) {
 
 func TestAlertsSavedWithTypeKeepTheirState(t *testing.T) {
 	s := settingsWith(t, "{name: g, rules: [{alert: A, expr: x, for: 1h}]}")
-	r, since := newRule(&s.Files[0].rules[0]), time.Unix(1e9, 0)
+	r, since := newRule(&s.Files[0].ParsedRules[0]), time.Unix(1e9, 0)
 	saved := []savedAlert{
 		{Labels: labels.FromStrings("__type__", "counter", "alertname", "A", "id", "1"), ActiveAt: since},
 		{Labels: labels.FromStrings("alertname", "A", "id", "1"), ActiveAt: since.Add(-2 * time.Hour), ResolvedAt: since},
@@ -106,7 +93,7 @@ func TestRecordingRuleMetadata(t *testing.T) {
 		true:  `{__name__="r", __type__="gauge", __unit__="seconds", id="1"}`,
 	} {
 		s.TypeAndUnitLabels = withLabels
-		r, out := newRule(&s.Files[0].rules[0]), newOutput()
+		r, out := newRule(&s.Files[0].ParsedRules[0]), newOutput()
 		samples, err := r.eval(t.Context(), &evaluation{Settings: &s, query: constant(typedSeries())})
 		if err != nil || len(samples) != 1 || samples[0].Metric.String() != want {
 			t.Errorf("recorded %v, want %s (%v)", samples, want, err)
@@ -122,7 +109,7 @@ func TestRecordingRuleMetadata(t *testing.T) {
 func TestBackfillDetectsSelfReference(t *testing.T) {
 	for expr, want := range map[string]bool{`b`: true, `{"b"}`: true, `{__name__="b"}`: true, `{__name__=~"b|c"}`: true, `{job="x"}`: true, `{"c"}`: false} {
 		g := settingsWith(t, "{name: g, rules: [{record: b, expr: '"+expr+"'}]}").Files[0]
-		if got := (&backfill{rule: newRule(&g.rules[0])}).needsInstantQueries(); got != want {
+		if got := (&backfill{rule: newRule(&g.ParsedRules[0])}).needsInstantQueries(); got != want {
 			t.Errorf("%s: got %v", expr, got)
 		}
 	}
@@ -137,16 +124,5 @@ func TestTenantLabelKeepsOriginalValue(t *testing.T) {
 		if got := withTenant(labels.FromStrings(c[0]...), "tenant", "t"); !labels.Equal(got, labels.FromStrings(c[1]...)) {
 			t.Errorf("%v: got %v", c[0], got)
 		}
-	}
-}
-
-func TestMimirGroupFields(t *testing.T) {
-	g := settingsWith(t, "{name: g, evaluation_delay: 5m, align_evaluation_time_on_interval: true}").Files[0]
-	s := settingsWith(t, g.Definition())
-	if got := s.Files[0].schedule(&s); got != (schedule{interval: time.Minute, offset: 5 * time.Minute}) {
-		t.Errorf("the schedule is %+v", got)
-	}
-	if _, err := parseGroup([]byte("{name: g, evaluation_delay: 5m, query_offset: 1m}"), "t", "n", storedParser); err == nil {
-		t.Error("conflicting offsets were accepted")
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"math"
 	"net/url"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -24,6 +23,7 @@ import (
 
 	"herringbone/internal/tier"
 	"herringbone/internal/work"
+	"herringbone/rules/spec"
 	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
@@ -201,14 +201,14 @@ func (w *world) addPeer(r report) {
 	}
 }
 
-func settingsWith(t *testing.T, group string) Settings {
-	s := Settings{Parser: storedParser, Interval: time.Minute, QueryOffset: time.Minute, MaxCatchUp: time.Hour, ResendDelay: time.Minute, ExternalURL: &url.URL{}}
+func settingsWith(t *testing.T, group string) spec.Settings {
+	s := spec.Settings{Parser: spec.StoredParser, Interval: time.Minute, QueryOffset: time.Minute, MaxCatchUp: time.Hour, ResendDelay: time.Minute, ExternalURL: &url.URL{}}
 	s.MaxWait, s.SenderLabels = 5*time.Minute, []string{"job"}
 	for text := range strings.SplitSeq(group, "\n---\n") {
 		if text == "" {
 			continue
 		}
-		g, err := parseGroup([]byte(text), "t", "n", storedParser)
+		g, err := spec.ParseGroup([]byte(text), "t", "n", spec.StoredParser)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -221,7 +221,7 @@ func settingsWith(t *testing.T, group string) Settings {
 func (w *world) run(group string) (m *Manager, kill func()) {
 	s := settingsWith(w.t, group)
 	for _, g := range s.Files {
-		g.fromFile = w.fromFiles
+		g.FromFile = w.fromFiles
 	}
 	m, err := New(Options{
 		Catalog: worldCatalog{world: w}, Engine: func() QueryFunc { return w.query }, Sink: w, RepairSink: w,
@@ -394,98 +394,27 @@ func TestNodeWithoutAlertmanagersYields(t *testing.T) {
 	})
 }
 
-func TestLoadFileErrors(t *testing.T) {
-	for text, want := range map[string]string{
-		"- name: g\n  rules:\n  - {record: a, expr: up}\n  - {record: b, expr: 'sum('}": `line 5: group "g", rule "b": could not parse`,
-		"- name: g\n  rules:\n  - {alert: a, expr: up, labels: {x: '{{ nope }}'}}":      `line 4: group "g", rule "a": label "x"`,
-		"- name: g\n  rules:\n  - {alert: a, expr: 'up[5m]'}":                           "line 4: group \"g\", rule \"a\": the expression returns a range vector",
-		"- name: g\n  rules:\n  - {alert: a, expression: up}":                           "line 4",
-		"- name: g\n  rules:\n  -":                                                      "line 4",
-		"- name: g\n  rules:\n  - {alert: a, expr: up, for: 5}":                         "line 4: for: ",
-		"- name: g\n  query_offset: -1m":                                                "line 3: query_offset: ",
-		"- name: g\n- name: g":                                                          `line 3: group name "g" is repeated`,
-		"- name: g\n---\n---\ngroups: []":                                               "only one YAML document",
-		"- name: g\n  labels:\n    <<: {a: b}\n    {{ $labels.job }}: down":             "", // The parser must not panic.
-		"- name: g\n---\ngroups: []":                                                    "only one YAML document",
-	} {
-		path := filepath.Join(t.TempDir(), "rules.yml")
-		if err := os.WriteFile(path, []byte("groups:\n"+text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := LoadFile(path, "t", storedParser); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: got %v, want %q", text, err, want)
-		}
-	}
-	if _, err := ReadFiles([]string{"missing.yml"}); err == nil {
-		t.Error("a missing file was accepted")
-	}
-}
-
-func TestOversizedGroups(t *testing.T) {
-	long := strings.Repeat("x", 100_000)
-	for _, text := range []string{
-		"name: g\nlabels: {a: " + long + "}\nrules:\n" + strings.Repeat("- {record: r, expr: up}\n", 30),
-		"name: g\nrules:\n- {record: r, expr: &e " + long + "}\n" + strings.Repeat("- {record: r, expr: *e}\n", 30),
-		"name: g\nrules:\n- &r {record: r, expr: 'up{a=~\"(" + long[:400] + ".){1000}\"}'}\n" + strings.Repeat("- *r\n", 15),
-		"name: g\nrules:\n- {alert: a, expr: up, annotations: {a: '{{ 1 }}" + long + "'}}",
-	} {
-		if _, err := parseGroup([]byte(text), "t", "n", storedParser); err == nil || !strings.Contains(err.Error(), "er than") {
-			t.Errorf("%.60q: %.200v", text, err)
-		}
-	}
-}
-
-func TestExpensiveGroupsAreRejected(t *testing.T) {
-	var keys strings.Builder
-	for i := range maxYAMLKeys + 1 {
-		fmt.Fprintf(&keys, "k%d: v, ", i)
-	}
-	withLabel := func(value string) string {
-		return "{name: g, labels: {a: '" + value + "'}, rules: [{alert: A, expr: up}]}"
-	}
-	repeated := "{" + strings.Repeat("a: b, ", maxYAMLKeys) + "}"
-	for _, c := range [][2]string{
-		{"labels: " + repeated, `line 1: duplicate key "a"`},
-		{"name: g\n---\n" + repeated, "only one YAML document"},
-		{"labels: {" + keys.String() + "}", "more than 256 keys"},
-		{"rules: &a [*a]", "nested deeper"},
-		{"rules: [&a [" + strings.Repeat("x,", 1000) + "], " + strings.Repeat("*a,", 1000) + "]", "larger than"},
-		{"rules: [" + strings.Repeat("{x: y},", 1000) + "]", "unknown key"},
-		{"{name: g, rules: [{expr: up, alert: " + strings.Repeat("x", 2000) + "}]}", "name is longer"},
-		{`{name: g, rules: [{record: r, expr: 'up{a=~"(?i)` + strings.Repeat("[B-\U0001e900]", 200) + `"}'}]}`, "larger than"},
-		{withLabel("{{ stack -9000000000 }}"), `"stack" is not defined`},
-		{withLabel("{{ print (-9 | stack).X }}"), `"stack" is not defined`},
-		{withLabel("{{" + strings.Repeat("(", 5000) + "1" + strings.Repeat(")", 5000) + "}}"), "nested deeper"},
-		{withLabel(strings.Repeat("{{if 1}}", 500) + strings.Repeat("{{end}}", 500)), "nested deeper"},
-	} {
-		if _, err := parseGroup([]byte(c[0]), "t", "n", storedParser); err == nil || !strings.Contains(err.Error(), c[1]) || len(err.Error()) > 2*maxErrorBytes {
-			t.Errorf("%.60q: got %.200v, want %q", c[0], err, c[1])
-		}
-	}
-}
-
 func TestPanicFailsOnlyTheRule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, kill := newWorld(t, "").run(mixedGroup) // Every query panics without a script.
 		defer kill()
 		time.Sleep(3 * time.Minute)
 		g := m.settings.Load().Files[0]
-		states, err := m.states(t.Context(), []*Group{g})
-		if err != nil || !strings.HasPrefix(states[g.id].Rules[2].Error, "internal error") {
-			t.Errorf("%+v, %v", states[g.id], err)
+		states, err := m.states(t.Context(), []*spec.Group{g})
+		if err != nil || !strings.HasPrefix(states[g.ID].Rules[2].Error, "internal error") {
+			t.Errorf("%+v, %v", states[g.ID], err)
 		}
 	})
 }
 
 func TestMeteredTemplates(t *testing.T) {
 	expand := func(text string, meter bool) string {
-		d := &ruleDefinition{annotations: labels.FromStrings("a", text)}
-		if d.Alert = "A"; meter {
-			if err := d.meterTemplates(); err != nil {
-				t.Fatal(err)
-			}
+		s := settingsWith(t, fmt.Sprintf("{name: g, rules: [{alert: A, expr: up, annotations: {a: %q}}]}", text))
+		d := &s.Files[0].ParsedRules[0]
+		if !meter {
+			d.Metered = nil
 		}
-		s, sample := settingsWith(t, ""), promql.Sample{Metric: labels.FromStrings("instance", "host:80"), F: 1234.5}
+		sample := promql.Sample{Metric: labels.FromStrings("instance", "host:80"), F: 1234.5}
 		_, notes, err := (&templates{evaluation: &evaluation{Settings: &s, yield: func() {}, query: constant(slices.Repeat(promql.Vector{sample}, 3))}}).apply(t.Context(), d, sample)
 		if err != nil {
 			t.Fatal(err)
@@ -505,7 +434,7 @@ func TestMeteredTemplates(t *testing.T) {
 		}
 	}
 	for _, text := range []string{`{{ printf "%900000d" 1 }}`, `{{ printf "%5%%900000d" 1 }}`, `{{ printf "%*d" 5 1 }}`} {
-		if got := expand(text, true); !strings.Contains(got, errPrintfWidth.Error()) {
+		if got := expand(text, true); !strings.Contains(got, "the width and precision in a printf format must be constants below 1000") {
 			t.Errorf("%s: got %.200q", text, got)
 		}
 	}
@@ -520,7 +449,7 @@ func TestMeteredTemplates(t *testing.T) {
 		`{{ $a := printf "%999d%999d%999d%999d" 1 1 1 1 }}{{ reReplaceAll ".*x|." "" $a }}`,
 		`{{ $a := printf "%999d%999d%999d" 1 1 1 }}{{ reReplaceAll "" $a $a }}`,
 	} {
-		if got := expand(text, true); !strings.Contains(got, errTemplateBudget.Error()) {
+		if got := expand(text, true); !strings.Contains(got, "the template exceeds its limit of 4 MiB of intermediate results") {
 			t.Errorf("%s: got %.200q", text, got)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	promrules "github.com/prometheus/prometheus/rules"
 
 	"herringbone/internal/work"
+	"herringbone/rules/spec"
 )
 
 // progress says which slots of a rule have been evaluated.
@@ -30,7 +31,7 @@ func progressAt(t time.Time) progress { return progress{Filled: t, Resumed: t, L
 
 // ruleState is what the lanes know about a rule. It is guarded by runner.state.
 type ruleState struct {
-	*ruleDefinition
+	*spec.RuleDefinition
 	index int
 	progress
 	repair          repairState
@@ -56,8 +57,8 @@ func (st *ruleState) workers() []*worker { return []*worker{&st.live, &st.catchU
 // runner evaluates one version of a group.
 type runner struct {
 	*Manager
-	group    *Group
-	schedule schedule
+	group    *spec.Group
+	schedule spec.Schedule
 	log      *slog.Logger
 	counters groupCounters
 	created  time.Time // Zero if the group was restored from a checkpoint.
@@ -79,9 +80,9 @@ type runner struct {
 }
 
 // newRunner continues from saved state, which may be nil, and from the stopped runner of the group's previous version.
-func (m *Manager) newRunner(ctx context.Context, g *Group, from *checkpoint, previous *runner) *runner {
+func (m *Manager) newRunner(ctx context.Context, g *spec.Group, from *checkpoint, previous *runner) *runner {
 	r := &runner{
-		Manager: m, group: g, schedule: g.schedule(m.view.Load().settings), counters: m.metrics.of(g),
+		Manager: m, group: g, schedule: g.Schedule(m.view.Load().settings), counters: m.metrics.of(g),
 		log:  m.opts.Logger.With("tenant", g.Tenant, "file", g.Namespace, "group", g.Name),
 		done: make(chan struct{}), wakeLive: make(chan struct{}, 1), wakeBackground: make(chan struct{}, 1),
 		orphans: seriesSet{}, byKey: map[string]*ruleState{},
@@ -94,23 +95,23 @@ func (m *Manager) newRunner(ctx context.Context, g *Group, from *checkpoint, pre
 		from, r.orphans, r.created = previous.snapshot(), maps.Clone(previous.orphans), previous.created
 	} else if from == nil {
 		r.created = time.Now().Round(0)
-		from = &checkpoint{Slot: r.created, Offset: r.schedule.offset}
+		from = &checkpoint{Slot: r.created, Offset: r.schedule.Offset}
 	}
 	if r.timeline = from.Timeline; r.timeline.Seen.IsZero() { // A new group, or a checkpoint of version 0.4.
 		r.timeline = timelineAt(from.Slot)
 	}
 	r.timeline.see(time.Now().Round(0), r.schedule, m.settings.Load()) // The handover was no time to catch up in.
 	// With a shorter offset, the times between the old and the new offset have not been queried yet.
-	saved, shift := from.byKey(), min(r.schedule.offset-from.Offset, 0)
-	for i := range g.rules {
-		d := &g.rules[i]
-		st := &ruleState{ruleDefinition: d, index: i, saved: saved[d.key], interrupted: true, attempted: from.Slot, notified: time.Now()}
+	saved, shift := from.byKey(), min(r.schedule.Offset-from.Offset, 0)
+	for i := range g.ParsedRules {
+		d := &g.ParsedRules[i]
+		st := &ruleState{RuleDefinition: d, index: i, saved: saved[d.Key], interrupted: true, attempted: from.Slot, notified: time.Now()}
 		if st.saved.Progress.Last.IsZero() { // Version 0.4 let alerts expire after any error.
 			st.saved.Broken = st.saved.Error != ""
 		}
 		p := from.progressOf(st.saved)
 		st.progress = progress{Filled: p.Filled.Add(shift), Resumed: p.Resumed.Add(shift), Last: p.Last.Add(shift), Failing: p.Failing}
-		st.saved.Key = d.key
+		st.saved.Key = d.Key
 		for lane, w := range st.workers() {
 			w.rule = newRule(d)
 			w.rule.lane, w.rule.duration = lane, st.saved.Duration
@@ -118,7 +119,7 @@ func (m *Manager) newRunner(ctx context.Context, g *Group, from *checkpoint, pre
 		r.restoreRepair(st)
 		if rule := st.live.rule; d.Alert != "" {
 			if err := rule.restore(ctx, st.saved.Alerts); err != nil {
-				r.log.Error("could not restore the state of alerts", "rule", d.name(), "err", err)
+				r.log.Error("could not restore the state of alerts", "rule", d.Name(), "err", err)
 			}
 			rule.shift(shift)
 			alerts := rule.save().Alerts
@@ -128,11 +129,11 @@ func (m *Manager) newRunner(ctx context.Context, g *Group, from *checkpoint, pre
 		} else if st.saved.Started.IsZero() {
 			st.live.written = seriesSet{}
 		}
-		r.rules, r.byKey[d.key] = append(r.rules, st), st
+		r.rules, r.byKey[d.Key] = append(r.rules, st), st
 	}
 	if previous != nil {
 		for _, old := range previous.rules {
-			if st := r.byKey[old.key]; st != nil {
+			if st := r.byKey[old.Key]; st != nil {
 				st.live.written, st.blocked = old.live.written, old.blocked
 			} else {
 				r.orphan(old)
@@ -147,7 +148,7 @@ func (m *Manager) newRunner(ctx context.Context, g *Group, from *checkpoint, pre
 // while the node was stopped, because the series that it has written are known only in memory.
 func (r *runner) orphan(removed *ruleState) {
 	moved := slices.ContainsFunc(r.view.Load().writersIn(r.group.Tenant)[removed.Record], func(in input) bool {
-		return in.group.id != r.group.id && labels.Equal(in.group.rules[in.index].labels, removed.labels)
+		return in.group.ID != r.group.ID && labels.Equal(in.group.ParsedRules[in.index].LabelSet, removed.LabelSet)
 	})
 	if !moved {
 		maps.Copy(r.orphans, removed.live.written)
@@ -173,9 +174,9 @@ func (r *runner) run(ctx context.Context) {
 
 // snapshot returns the current state. The caller holds r.state.
 func (r *runner) snapshot() *checkpoint {
-	c := &checkpoint{Format: checkpointFormat, Slot: time.Now().Round(0), Offset: r.schedule.offset, Timeline: r.timeline}
-	if r.group.fromFile {
-		c.Definition = r.group.definition
+	c := &checkpoint{Format: checkpointFormat, Slot: time.Now().Round(0), Offset: r.schedule.Offset, Timeline: r.timeline}
+	if r.group.FromFile {
+		c.Definition = r.group.Definition()
 	}
 	for i, st := range r.rules {
 		s := st.saved
@@ -228,7 +229,7 @@ func (r *runner) retire(ctx context.Context) {
 func (r *runner) endOrphans(ctx context.Context, slot time.Time) {
 	out := newOutput()
 	r.state.Lock()
-	out.markStale(r.orphans, nil, slot.Add(-r.schedule.offset).UnixMilli())
+	out.markStale(r.orphans, nil, slot.Add(-r.schedule.Offset).UnixMilli())
 	clear(r.orphans)
 	r.state.Unlock()
 	if len(out.batch.Entries) > 0 {

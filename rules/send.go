@@ -9,12 +9,13 @@ import (
 	promrules "github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/util/strutil"
 
+	"herringbone/rules/spec"
 	"herringbone/storage/series"
 )
 
 // notify queues alerts, which it may modify. With multi-tenancy it sets the tenant label, so that a tenant cannot raise or
 // resolve the alerts of another. The caller holds r.state.
-func (r *runner) notify(s *Settings, rule *ruleDefinition, alerts []*promrules.Alert) {
+func (r *runner) notify(s *spec.Settings, rule *spec.RuleDefinition, alerts []*promrules.Alert) {
 	if len(alerts) == 0 || r.deleted(r.group) {
 		return
 	}
@@ -31,7 +32,7 @@ func (r *runner) notify(s *Settings, rule *ruleDefinition, alerts []*promrules.A
 			a.Labels = withTenant(a.Labels, s.TenantLabel, r.group.Tenant)
 		}
 	}
-	link := s.ExternalURL.String() + strutil.TableLinkForExpression(rule.text)
+	link := s.ExternalURL.String() + strutil.TableLinkForExpression(rule.Text)
 	promrules.SendAlerts(linkingSender{sender, link}, "")(context.Background(), "", alerts...)
 }
 

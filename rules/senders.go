@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 
+	"herringbone/rules/spec"
 	"herringbone/storage/series"
 )
 
@@ -30,12 +31,8 @@ import (
 // The states follow from timestamps that only grow. Every node merges those of the others and applies the same
 // transitions, so it does not matter which node receives the samples and which evaluates the groups.
 
-const (
-	// maxSenders is the number of senders that are told apart per tenant. Any others count as one.
-	maxSenders = 1000
-	// pausedAfter is the shortest pause that can count as an outage or a stall, whatever the settings.
-	pausedAfter = 3 * time.Second
-)
+// maxSenders is the number of senders that are told apart per tenant. Any others count as one.
+const maxSenders = 1000
 
 // senderState is what nodes tell each other about a sender, in Unix milliseconds. Every field only grows, so states are
 // merged by taking the maximum.
@@ -87,14 +84,14 @@ func earliest(a, b int64) int64 {
 	return min(a, b)
 }
 
-func (s *sender) receive(newest, ended, now int64, set *Settings) {
+func (s *sender) receive(newest, ended, now int64, set *spec.Settings) {
 	if s.Ended = max(s.Ended, ended); newest > s.Newest {
 		s.Newest, s.Heard = newest, now
 	}
 	if s.OnTime == 0 || newest < s.Floor || newest >= now-s.usualLag(set) {
 		return
 	}
-	if newest == s.tail.newest && now-s.tail.second*1000 > (set.retryWindow()+time.Second).Milliseconds() {
+	if newest == s.tail.newest && now-s.tail.second*1000 > (set.RetryWindow()+time.Second).Milliseconds() {
 		s.Floor = newest + 1 // A backlog would have advanced. This is a client that repeats a sample.
 		return
 	}
@@ -112,20 +109,20 @@ func (s *sender) position() int64 { return earliest(s.Newest, earliest(s.backlog
 
 // check notes whether the sender is on time. It must keep that up for the length of the query offset before rules wait for
 // it, so occasional pushes and sources that are always late hold up nothing.
-func (s *sender) check(now int64, set *Settings) {
-	s.late = slices.DeleteFunc(s.late, func(w lateWrite) bool { return now-w.second*1000 > (set.retryWindow() + time.Second).Milliseconds() })
-	if s.position() < now-max(s.usualLag(set), set.allowedLag().Milliseconds()) {
+func (s *sender) check(now int64, set *spec.Settings) {
+	s.late = slices.DeleteFunc(s.late, func(w lateWrite) bool { return now-w.second*1000 > (set.RetryWindow() + time.Second).Milliseconds() })
+	if s.position() < now-max(s.usualLag(set), set.AllowedLag().Milliseconds()) {
 		s.behindAt = now
-	} else if now-max(s.behindAt, s.WaitFrom) >= set.retryWindow().Milliseconds() { // Its other queues have had time to retry.
+	} else if now-max(s.behindAt, s.WaitFrom) >= set.RetryWindow().Milliseconds() { // Its other queues have had time to retry.
 		s.CaughtUp = now
 	}
-	allowed := (set.QueryOffset + set.tolerance()).Milliseconds()
+	allowed := (set.QueryOffset + set.Tolerance()).Milliseconds()
 	if s.position() < now-allowed {
 		s.steadyFrom = 0
 		return
 	}
 	s.steadyFrom = earliest(s.steadyFrom, s.Newest)
-	if s.Newest-s.steadyFrom >= max(set.QueryOffset, pausedAfter).Milliseconds() {
+	if s.Newest-s.steadyFrom >= max(set.QueryOffset, spec.PausedAfter).Milliseconds() {
 		s.OnTime, s.Floor = now, max(s.Floor, s.position()-allowed)
 		if s.Newest > s.UsualNewest && !s.waiting(now, set) {
 			s.UsualAt, s.UsualNewest = now, s.Newest
@@ -135,26 +132,26 @@ func (s *sender) check(now int64, set *Settings) {
 
 // usualLag is the lag in milliseconds up to which the sender has no backlog. A steady sender can always be somewhat later
 // than the query offset, and then only has to return to that lag. The retry window allows for the pauses between its writes.
-func (s *sender) usualLag(set *Settings) int64 {
-	usual := s.UsualAt - s.UsualNewest + set.retryWindow().Milliseconds()
-	return min(max(usual, set.QueryOffset.Milliseconds()), (set.QueryOffset + set.tolerance()).Milliseconds())
+func (s *sender) usualLag(set *spec.Settings) int64 {
+	usual := s.UsualAt - s.UsualNewest + set.RetryWindow().Milliseconds()
+	return min(max(usual, set.QueryOffset.Milliseconds()), (set.QueryOffset + set.Tolerance()).Milliseconds())
 }
 
 // waiting reports whether a wait for the sender has begun and has not ended.
-func (s *sender) waiting(now int64, set *Settings) bool {
+func (s *sender) waiting(now int64, set *spec.Settings) bool {
 	return s.CaughtUp < s.WaitFrom && now-s.WaitFrom < set.MaxWait.Milliseconds()
 }
 
 // awaited reports whether the sender holds up rules. One that ends with staleness markers was removed on purpose.
-func (s *sender) awaited(now int64, set *Settings) bool {
+func (s *sender) awaited(now int64, set *spec.Settings) bool {
 	ended := s.Ended > s.Newest && s.position() == s.Newest
 	return s.waiting(now, set) && !ended
 }
 
 // steadyAt reports whether the sender was steady and on time when an interruption began.
-func (s *sender) steadyAt(began int64, set *Settings) bool {
+func (s *sender) steadyAt(began int64, set *spec.Settings) bool {
 	recovered := s.CaughtUp >= s.WaitFrom || s.OnTime > s.WaitFrom+set.MaxWait.Milliseconds()
-	upToDate := s.position() >= began-(set.QueryOffset+set.tolerance()).Milliseconds()
+	upToDate := s.position() >= began-(set.QueryOffset+set.Tolerance()).Milliseconds()
 	return s.OnTime != 0 && recovered && upToDate
 }
 
@@ -166,12 +163,12 @@ type tenantSenders struct {
 }
 
 // beginWait starts a wait if there has been an interruption. outage is the length of one that has just ended, or 0.
-func (t *tenantSenders) beginWait(now, outage int64, set *Settings) {
+func (t *tenantSenders) beginWait(now, outage int64, set *spec.Settings) {
 	var heard int64
 	for _, s := range t.byID {
 		heard = max(heard, s.Heard)
 	}
-	silent := now-heard > set.allowedLag().Milliseconds()
+	silent := now-heard > set.AllowedLag().Milliseconds()
 	if outage == 0 && !silent {
 		return
 	}
@@ -222,7 +219,7 @@ func (s *senders) add(t series.Tenant) {
 }
 
 // track restricts tracking to the tenants of these groups.
-func (s *senders) track(groups []*Group) {
+func (s *senders) track(groups []*spec.Group) {
 	wanted := map[series.Tenant]bool{}
 	for _, g := range groups {
 		wanted[g.Tenant] = true
@@ -321,7 +318,7 @@ func (m *Manager) Observe(t series.Tenant, b *series.Batch) {
 	found := deliveries(b, set.SenderLabels, repairFrom)
 	m.senders.with(t, func(ts *tenantSenders) {
 		for id, d := range found {
-			if d.oldest != 0 && d.oldest < now-set.allowedLag().Milliseconds() {
+			if d.oldest != 0 && d.oldest < now-set.AllowedLag().Milliseconds() {
 				ts.late.add(t, d.oldest, time.UnixMilli(now))
 			}
 			s := ts.get(id)
@@ -329,7 +326,7 @@ func (m *Manager) Observe(t series.Tenant, b *series.Batch) {
 				name := labels.NewBuilder(labels.EmptyLabels())
 				for _, l := range set.SenderLabels {
 					v, _, _ := series.FindLabel(d.key, l)
-					name.Set(l, string(v[:min(len(v), maxNameBytes)]))
+					name.Set(l, string(v[:min(len(v), spec.MaxNameBytes)]))
 				}
 				s.name = name.Labels().String()
 			}
@@ -338,16 +335,16 @@ func (m *Manager) Observe(t series.Tenant, b *series.Batch) {
 }
 
 // tick is called every second while the node is available. It applies the transitions that depend on time.
-func (s *senders) tick(set *Settings) {
+func (s *senders) tick(set *spec.Settings) {
 	now, previous := time.Now().UnixMilli(), s.ticked.Load()
 	var outage int64
-	if now-previous > set.minOutage().Milliseconds() {
+	if now-previous > set.MinOutage().Milliseconds() {
 		outage = now - previous
 	}
 	if outage > 0 || now < s.resumed.Load() { // The clock may have been set back.
 		s.resumed.Store(now)
 	}
-	reconnected := now-s.resumed.Load() >= set.retryWindow().Milliseconds()
+	reconnected := now-s.resumed.Load() >= set.RetryWindow().Milliseconds()
 	s.each(func(t series.Tenant, ts *tenantSenders) {
 		ts.beginWait(now, outage, set)
 		for id, one := range ts.byID {
@@ -370,13 +367,13 @@ func (s *senders) tick(set *Settings) {
 
 // reconnecting reports whether an outage of the node has ended so recently that a backlog may not have shown itself yet.
 // That does not concern a group that was created afterwards, and delays no group by more than its query offset.
-func (s *senders) reconnecting(at, created time.Time, offset time.Duration, set *Settings) bool {
+func (s *senders) reconnecting(at, created time.Time, offset time.Duration, set *spec.Settings) bool {
 	now := at.UnixMilli()
-	if now-s.ticked.Load() > set.minOutage().Milliseconds() { // The next tick will find an outage.
+	if now-s.ticked.Load() > set.MinOutage().Milliseconds() { // The next tick will find an outage.
 		return true
 	}
 	resumed := s.resumed.Load()
-	return created.UnixMilli() < resumed && now < resumed+min(set.retryWindow(), offset).Milliseconds()
+	return created.UnixMilli() < resumed && now < resumed+min(set.RetryWindow(), offset).Milliseconds()
 }
 
 // oldestLate returns the timestamp of the tenant's oldest late sample for the repair rounds in (after, until], or 0.
@@ -386,7 +383,7 @@ func (s *senders) oldestLate(t series.Tenant, after, until time.Time) (timestamp
 }
 
 // slowest returns how far the slowest awaited sender of a tenant is behind, and its labels if this node knows them.
-func (s *senders) slowest(t series.Tenant, set *Settings, at time.Time) (delay time.Duration, name string) {
+func (s *senders) slowest(t series.Tenant, set *spec.Settings, at time.Time) (delay time.Duration, name string) {
 	now, oldest := at.UnixMilli(), int64(math.MaxInt64)
 	s.with(t, func(ts *tenantSenders) {
 		for _, one := range ts.byID {
@@ -416,7 +413,7 @@ func (s *senders) report() (map[series.Tenant]map[uint64]senderReport, map[serie
 }
 
 // merge adds what other nodes have received, or this node before a restart.
-func (s *senders) merge(reports []*report, set *Settings) {
+func (s *senders) merge(reports []*report, set *spec.Settings) {
 	expired := s.ticked.Load() - set.MaxWait.Milliseconds()
 	s.each(func(t series.Tenant, ts *tenantSenders) {
 		for _, one := range ts.byID {

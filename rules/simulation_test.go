@@ -307,7 +307,7 @@ func (s *simulation) value(expr, job string, at time.Time) (v float64, found boo
 
 // awaitRepair returns when the samples that arrive within the next scrape interval have been used in a repair.
 func (s *simulation) awaitRepair() {
-	round := repairRounds("t").after(time.Now().Add(scrapeEvery + reportTerm))
+	round := repairRounds("t").After(time.Now().Add(scrapeEvery + reportTerm))
 	time.Sleep(time.Until(round.Add(2 * time.Minute)))
 }
 
@@ -317,12 +317,12 @@ func (s *simulation) checkHistory() {
 	defer s.lock.Unlock()
 	set := settingsWith(s.t, s.groups)
 	for _, g := range set.Files {
-		sc := g.schedule(&set)
-		for slot := sc.after(s.start.Add(2 * time.Minute)); time.Since(slot) > time.Minute; slot = sc.after(slot) {
-			for _, d := range g.rules {
+		sc := g.Schedule(&set)
+		for slot := sc.After(s.start.Add(2 * time.Minute)); time.Since(slot) > time.Minute; slot = sc.After(slot) {
+			for _, d := range g.ParsedRules {
 				for _, job := range jobs {
-					at := slot.Add(-sc.offset)
-					want, exists := s.value(d.text, job, at)
+					at := slot.Add(-sc.Offset)
+					want, exists := s.value(d.Text, job, at)
 					_, visible := s.value(d.Record, job, at)
 					got, stored := s.recorded[[2]string{d.Record, job}][at.UnixMilli()]
 					if d.Record != "" && (visible != exists || exists && (!stored || math.Float64bits(got) != math.Float64bits(want))) {

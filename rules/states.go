@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"herringbone/rules/spec"
 	"herringbone/storage/series"
 )
 
@@ -32,12 +33,12 @@ func (s stateSet) offer(id string, c *checkpoint) {
 }
 
 // lateBy reports whether a group has no checkpoint, or its next one has been due for longer than d.
-func (m *Manager) lateBy(g *Group, c *checkpoint, d time.Duration) bool {
-	return c == nil || time.Since(g.schedule(m.settings.Load()).after(c.Slot)) > d
+func (m *Manager) lateBy(g *spec.Group, c *checkpoint, d time.Duration) bool {
+	return c == nil || time.Since(g.Schedule(m.settings.Load()).After(c.Slot)) > d
 }
 
 // knownStates returns the checkpoints in the catalog and in this node's memory. With an error, it still returns the latter.
-func (m *Manager) knownStates(ctx context.Context, groups []*Group) (found stateSet, unreadable []*Group, err error) {
+func (m *Manager) knownStates(ctx context.Context, groups []*spec.Group) (found stateSet, unreadable []*spec.Group, err error) {
 	found, err = stateSet{}, errOffline
 	if !m.withoutDatabase() {
 		ctx, cancel := cancelWhen(ctx, m.withoutDatabase, writeTimeout)
@@ -50,17 +51,17 @@ func (m *Manager) knownStates(ctx context.Context, groups []*Group) (found state
 		}
 	}
 	for _, g := range groups {
-		found.offer(g.id, m.localState(g.id, g.deletion))
+		found.offer(g.ID, m.localState(g.ID, g.Deletion))
 	}
 	return found, unreadable, err
 }
 
 // findStates returns the latest checkpoints without waiting for a database or a peer that is known to be down. An error
 // means that some are missing.
-func (m *Manager) findStates(ctx context.Context, groups []*Group) (stateSet, error) {
+func (m *Manager) findStates(ctx context.Context, groups []*spec.Group) (stateSet, error) {
 	found, _, err := m.knownStates(ctx, groups)
-	wanted := slices.DeleteFunc(slices.Clone(groups), func(g *Group) bool {
-		upToDate := found[g.id] == nil || !m.lateBy(g, found[g.id], staleAfter)
+	wanted := slices.DeleteFunc(slices.Clone(groups), func(g *spec.Group) bool {
+		upToDate := found[g.ID] == nil || !m.lateBy(g, found[g.ID], staleAfter)
 		return err == nil && upToDate
 	})
 	if len(wanted) == 0 {
@@ -71,7 +72,9 @@ func (m *Manager) findStates(ctx context.Context, groups []*Group) (stateSet, er
 		responded = m.requestStates(ctx, p.holders(wanted, m.opts.Peers.List(ctx)), found)
 	}
 	// A group has no checkpoint before its first slot, but only its own node can confirm that.
-	unknown := func(g *Group) bool { return found[g.id] == nil && !responded[p.claimant(g)] && !p.lacksEverywhere(g) }
+	unknown := func(g *spec.Group) bool {
+		return found[g.ID] == nil && !responded[p.claimant(g)] && !p.lacksEverywhere(g)
+	}
 	if slices.ContainsFunc(wanted, unknown) {
 		return found, err
 	}
@@ -79,8 +82,8 @@ func (m *Manager) findStates(ctx context.Context, groups []*Group) (stateSet, er
 }
 
 // holders returns the groups to request from each node: those that it runs, and those whose node is unknown or silent.
-func (p *peers) holders(groups []*Group, nodes []string) map[string][]*Group {
-	byNode := map[string][]*Group{}
+func (p *peers) holders(groups []*spec.Group, nodes []string) map[string][]*spec.Group {
+	byNode := map[string][]*spec.Group{}
 	for _, g := range groups {
 		candidates := nodes
 		if node := p.claimant(g); node != "" && !p.silent[node] {
@@ -97,12 +100,12 @@ func (p *peers) holders(groups []*Group, nodes []string) map[string][]*Group {
 
 // statesForTakeover calls all running peers even if the catalog responds, because it may lack the progress of an outage.
 // After an error, only the groups whose checkpoint was found may start.
-func (m *Manager) statesForTakeover(ctx context.Context, groups []*Group) (found stateSet, unreadable []*Group, err error) {
+func (m *Manager) statesForTakeover(ctx context.Context, groups []*spec.Group) (found stateSet, unreadable []*spec.Group, err error) {
 	found, unreadable, err = m.knownStates(ctx, groups)
 	if err != nil && !m.offline() {
 		return nil, nil, err
 	}
-	byNode := map[string][]*Group{}
+	byNode := map[string][]*spec.Group{}
 	for node, r := range m.peers().reports {
 		if node != m.opts.Node && r.Direct {
 			byNode[node] = groups
@@ -111,7 +114,7 @@ func (m *Manager) statesForTakeover(ctx context.Context, groups []*Group) (found
 	if m.opts.Cluster {
 		m.requestStates(ctx, byNode, found)
 	}
-	isFound := func(g *Group) bool { return found[g.id] != nil }
+	isFound := func(g *spec.Group) bool { return found[g.ID] != nil }
 	if err != nil {
 		unreadable, err = m.loadUncopied(ctx, slices.DeleteFunc(slices.Clone(groups), isFound), found)
 	}
@@ -120,7 +123,7 @@ func (m *Manager) statesForTakeover(ctx context.Context, groups []*Group) (found
 
 // loadUncopied adds checkpoints from the catalog to found although the node is offline. Only if the database is down do the
 // groups start from scratch, which is better than not at all.
-func (m *Manager) loadUncopied(ctx context.Context, groups []*Group, found stateSet) (unreadable []*Group, err error) {
+func (m *Manager) loadUncopied(ctx context.Context, groups []*spec.Group, found stateSet) (unreadable []*spec.Group, err error) {
 	if len(groups) == 0 {
 		return nil, nil
 	}
@@ -136,7 +139,7 @@ func (m *Manager) loadUncopied(ctx context.Context, groups []*Group, found state
 }
 
 // requestStates adds the checkpoints that peers have in memory to found. It returns the nodes that have responded in full.
-func (m *Manager) requestStates(ctx context.Context, byNode map[string][]*Group, found stateSet) (responded map[string]bool) {
+func (m *Manager) requestStates(ctx context.Context, byNode map[string][]*spec.Group, found stateSet) (responded map[string]bool) {
 	var calls sync.WaitGroup
 	var mu sync.Mutex // Guards found and responded.
 	responded = map[string]bool{}
@@ -147,7 +150,7 @@ func (m *Manager) requestStates(ctx context.Context, byNode map[string][]*Group,
 			defer mu.Unlock()
 			responded[node] = err == nil
 			for _, g := range groups {
-				found.offer(g.id, theirs[g.id])
+				found.offer(g.ID, theirs[g.ID])
 			}
 		})
 	}
@@ -156,12 +159,12 @@ func (m *Manager) requestStates(ctx context.Context, byNode map[string][]*Group,
 }
 
 // statesOf returns the checkpoints that a peer has sent before any error.
-func (m *Manager) statesOf(ctx context.Context, node string, groups []*Group) (stateSet, error) {
+func (m *Manager) statesOf(ctx context.Context, node string, groups []*spec.Group) (stateSet, error) {
 	found := stateSet{}
 	for page := range slices.Chunk(groups, groupsPerRequest) {
 		req := peerRequest{Groups: map[string]string{}}
 		for _, g := range page {
-			req.Groups[g.id] = g.deletion
+			req.Groups[g.ID] = g.Deletion
 		}
 		res, err := m.callPeer(ctx, node, req, checkpointTimeout)
 		if err != nil {

@@ -41,7 +41,7 @@ func (r *runner) watchedQuery(t *task, query promrules.QueryFunc, timeout time.D
 func (r *runner) markStuck(ctx context.Context, t *task, timeout time.Duration) {
 	err := fmt.Errorf("the evaluation for %s has not stopped at its timeout of %v, so the rule is not being evaluated: restart the node",
 		t.slot.UTC().Format(time.RFC3339), timeout)
-	r.log.Error("rule evaluation is stuck", "rule", t.state.name(), "err", err)
+	r.log.Error("rule evaluation is stuck", "rule", t.state.Name(), "err", err)
 	r.state.Lock()
 	if st := t.state; ctx.Err() == nil {
 		st.stuckAt, st.saved.Started, st.saved.Error = t.slot, t.rule.started, err.Error()
@@ -59,8 +59,8 @@ func (r *runner) countStuckSlots() {
 	if i < 0 {
 		return
 	}
-	present := r.schedule.atOrBefore(time.Now())
-	if missed := present.Sub(later(r.rules[i].stuckAt, r.missedUntil)) / r.schedule.interval; missed > 0 {
+	present := r.schedule.AtOrBefore(time.Now())
+	if missed := present.Sub(later(r.rules[i].stuckAt, r.missedUntil)) / r.schedule.Interval; missed > 0 {
 		r.missedUntil = present
 		r.counters.missed.add(float64(missed))
 	}

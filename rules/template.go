@@ -12,30 +12,14 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/template"
-)
 
-// templateVariables precede every template.
-const templateVariables = "{{$labels := .Labels}}{{$externalLabels := .ExternalLabels}}{{$externalURL := .ExternalURL}}{{$value := .Value}}"
+	"herringbone/rules/spec"
+)
 
 // templateTimeout bounds the expansion of the templates of all alerts of a rule.
 const templateTimeout = time.Minute
 
 var errTemplateTimeout = errors.New("expanding the templates of the rule's alerts took longer than 1 minute")
-
-// meterTemplates limits the cost of an alerting rule's templates. See meterTemplate.
-func (d *ruleDefinition) meterTemplates() (err error) {
-	d.metered = map[string]string{}
-	meter := func(l labels.Label) {
-		if err == nil && d.Alert != "" && strings.Contains(l.Value, "{{") {
-			if d.metered[l.Value], err = meterTemplate(templateVariables + l.Value); err != nil {
-				err = fmt.Errorf("label or annotation %.60q: %w", l.Name, err)
-			}
-		}
-	}
-	d.labels.Range(meter)
-	d.annotations.Range(meter)
-	return err
-}
 
 // templates expands the labels and annotations of one alerting rule during one evaluation.
 type templates struct {
@@ -48,7 +32,7 @@ type templates struct {
 }
 
 // apply returns the labels and annotations of the alert for a sample.
-func (t *templates) apply(ctx context.Context, d *ruleDefinition, s promql.Sample) (ls, annotations labels.Labels, err error) {
+func (t *templates) apply(ctx context.Context, d *spec.RuleDefinition, s promql.Sample) (ls, annotations labels.Labels, err error) {
 	var data any
 	expand := func(text string) string {
 		if !strings.Contains(text, "{{") {
@@ -57,7 +41,7 @@ func (t *templates) apply(ctx context.Context, d *ruleDefinition, s promql.Sampl
 		if data == nil {
 			data = template.AlertTemplateData(s.Metric.Map(), t.ExternalLabels.Map(), t.ExternalURL.String(), s)
 		}
-		result, err := t.expand(ctx, d.metered[text], text, data)
+		result, err := t.expand(ctx, d.Metered[text], text, data)
 		if err != nil {
 			t.invalid = err
 			return fmt.Sprintf("<error expanding template: %s>", err)
@@ -66,9 +50,9 @@ func (t *templates) apply(ctx context.Context, d *ruleDefinition, s promql.Sampl
 	}
 	// Prometheus' Eval removes these labels too. The caller finds an alert by its labels, so they have to be final.
 	b := labels.NewBuilder(s.Metric).Del(labels.MetricName, model.MetricTypeLabel, model.MetricUnitLabel)
-	d.labels.Range(func(l labels.Label) { b.Set(l.Name, expand(l.Value)) })
-	notes := labels.NewScratchBuilder(d.annotations.Len())
-	d.annotations.Range(func(l labels.Label) { notes.Add(l.Name, expand(l.Value)) })
+	d.LabelSet.Range(func(l labels.Label) { b.Set(l.Name, expand(l.Value)) })
+	notes := labels.NewScratchBuilder(d.AnnotationSet.Len())
+	d.AnnotationSet.Range(func(l labels.Label) { notes.Add(l.Name, expand(l.Value)) })
 	if ctx.Err() != nil {
 		t.failed = context.Cause(ctx)
 	}
@@ -88,9 +72,9 @@ func (t *templates) expand(ctx context.Context, metered, text string, data any) 
 	if t.yield(); ctx.Err() != nil {
 		return "", ctx.Err()
 	}
-	e := template.NewTemplateExpander(ctx, cmp.Or(metered, templateVariables+text), "__alert_"+t.alert, data, model.Time(t.slot.UnixMilli()), query, t.ExternalURL, nil)
+	e := template.NewTemplateExpander(ctx, cmp.Or(metered, spec.TemplateVariables+text), "__alert_"+t.alert, data, model.Time(t.slot.UnixMilli()), query, t.ExternalURL, nil)
 	if metered != "" {
-		e.Funcs((&budget{templateBudget}).funcs(ctx))
+		e.Funcs(spec.MeteredFuncs(ctx))
 	}
 	return e.Expand()
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"herringbone/internal/work"
+	"herringbone/rules/spec"
 )
 
 // timeline decides which slots of a group are evaluated live, and when. It is saved with the group's state, so it does
@@ -33,14 +34,14 @@ type timeline struct {
 func timelineAt(t time.Time) timeline { return timeline{Seen: t, Oldest: t} }
 
 // see notes that the group is running, and returns for how long it has been since the previous call.
-func (l *timeline) see(now time.Time, sc schedule, s *Settings) time.Duration {
-	elapsed, unseen := now.Sub(l.Seen), sc.after(l.Seen)
+func (l *timeline) see(now time.Time, sc spec.Schedule, s *spec.Settings) time.Duration {
+	elapsed, unseen := now.Sub(l.Seen), sc.After(l.Seen)
 	switch {
 	case elapsed < -time.Minute: // The clock was set back.
 		*l = timelineAt(now)
 		return 0
-	case now.Sub(unseen) > s.minStall():
-		last := sc.atOrBefore(now)
+	case now.Sub(unseen) > s.MinStall():
+		last := sc.AtOrBefore(now)
 		*l = timeline{Seen: now, Resumed: last, Oldest: last}
 		return 0
 	}
@@ -50,18 +51,18 @@ func (l *timeline) see(now time.Time, sc schedule, s *Settings) time.Duration {
 
 // release notes that the slots up to a time are released. That can be many at once, so Oldest stays until a rule that
 // needs half an interval per slot has caught up.
-func (l *timeline) release(until time.Time, elapsed time.Duration, s *Settings) {
+func (l *timeline) release(until time.Time, elapsed time.Duration, s *spec.Settings) {
 	l.Spent += elapsed
-	if due := until.Add(-s.tolerance()).Sub(l.Oldest); due <= 2*l.Spent {
+	if due := until.Add(-s.Tolerance()).Sub(l.Oldest); due <= 2*l.Spent {
 		l.Oldest, l.Spent = l.Oldest.Add(max(due, 0)), 0
 	}
 }
 
 // horizon is the timeline of a group at one moment.
 type horizon struct {
-	*Settings
+	*spec.Settings
 	timeline
-	schedule schedule
+	schedule spec.Schedule
 	now      time.Time
 	arrived  time.Time // The latest slot that does not have to wait for samples, or zero.
 	present  time.Time // The same, but zero if a stall has skipped that slot.
@@ -70,7 +71,7 @@ type horizon struct {
 
 // next returns the first slot after last that no stall skips.
 func (h horizon) next(last time.Time) time.Time {
-	return h.schedule.after(later(last, h.Resumed.Add(-1)))
+	return h.schedule.After(later(last, h.Resumed.Add(-1)))
 }
 
 // horizon advances the timeline to the current time.
@@ -80,21 +81,21 @@ func (r *runner) horizon() horizon {
 	sc, l := r.schedule, &r.timeline
 	h := horizon{Settings: r.settings.Load(), schedule: sc, now: time.Now()}
 	elapsed := l.see(h.now.Round(0), sc, h.Settings)
-	reconnecting := h.MaxWait > 0 && r.senders.reconnecting(h.now, r.created, sc.offset, h.Settings)
+	reconnecting := h.MaxWait > 0 && r.senders.reconnecting(h.now, r.created, sc.Offset, h.Settings)
 	delay, _ := r.senders.slowest(r.group.Tenant, h.Settings, h.now)
 	h.waiting = reconnecting || delay > 0
 	if !reconnecting {
-		if sc.offset == 0 && delay <= h.QueryOffset+h.tolerance() { // The group does not want to wait for samples in transit.
+		if sc.Offset == 0 && delay <= h.QueryOffset+h.Tolerance() { // The group does not want to wait for samples in transit.
 			delay = 0
 		}
-		until := l.Seen.Add(-max(delay-sc.offset, 0))
+		until := l.Seen.Add(-max(delay-sc.Offset, 0))
 		l.release(until, elapsed, h.Settings)
-		h.arrived = sc.atOrBefore(until)
+		h.arrived = sc.AtOrBefore(until)
 	}
 	if !h.arrived.Before(l.Resumed) {
 		h.present = h.arrived
 	}
-	if due := sc.atOrBefore(l.Seen); due.After(h.present) {
+	if due := sc.AtOrBefore(l.Seen); due.After(h.present) {
 		l.Held = due
 	}
 	h.timeline = *l
@@ -106,9 +107,9 @@ func (r *runner) watchSlots(ctx context.Context) {
 	for ctx.Err() == nil {
 		r.countStuckSlots()
 		h := r.horizon()
-		if slot := r.schedule.atOrBefore(h.now); slot.After(h.present) && slot.After(r.created) {
+		if slot := r.schedule.AtOrBefore(h.now); slot.After(h.present) && slot.After(r.created) {
 			r.publish(ctx)
 		}
-		_ = work.Sleep(ctx, min(time.Until(r.schedule.after(h.now)), time.Minute)) // The clock may change.
+		_ = work.Sleep(ctx, min(time.Until(r.schedule.After(h.now)), time.Minute)) // The clock may change.
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"herringbone/internal/seed"
+	"herringbone/rules/spec"
 )
 
 // An incident begins while the tenant is cut off, and the backlog then arrives at twice the normal rate.
@@ -128,7 +129,7 @@ func TestRepairRoundIsSavedBetweenSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := simulate(t, 1, "{name: g, interval: 1h, align_evaluation_time_on_interval: true, rules: [{record: 'r:raw', expr: raw}]}")
 		defer s.stop()
-		round := repairRounds("t").after(s.start.Add(65 * time.Minute))
+		round := repairRounds("t").After(s.start.Add(65 * time.Minute))
 		time.Sleep(time.Until(round.Add(5 * time.Second)))
 		if saved := s.state(s.nodes[0]).Rules[0].Repair.Round; !saved.Equal(round) {
 			t.Errorf("the saved round is %v, want %v", saved, round)
@@ -139,11 +140,11 @@ func TestRepairRoundIsSavedBetweenSlots(t *testing.T) {
 // The catch-up lane does not repeat the live slots after a gap, so a repair has to wait for it and then continue.
 func TestRepairContinuesBeyondGap(t *testing.T) {
 	now := time.Now()
-	r := &runner{schedule: schedule{interval: time.Minute}}
-	st := &ruleState{ruleDefinition: &settingsWith(t, oneRawRule).Files[0].rules[0]}
-	st.repairer.rule, r.group = newRule(st.ruleDefinition), &Group{fromFile: true}
+	r := &runner{schedule: spec.Schedule{Interval: time.Minute}}
+	st := &ruleState{RuleDefinition: &settingsWith(t, oneRawRule).Files[0].ParsedRules[0]}
+	st.repairer.rule, r.group = newRule(st.RuleDefinition), &spec.Group{FromFile: true}
 	st.Filled, st.Last, st.repair.Next = now.Add(-10*time.Minute), now, now.Add(-5*time.Minute)
-	r.updateRepair(st, horizon{Settings: &Settings{MaxCatchUp: time.Hour}, now: now, arrived: now}, st.repair.Round)
+	r.updateRepair(st, horizon{Settings: &spec.Settings{MaxCatchUp: time.Hour}, now: now, arrived: now}, st.repair.Round)
 	if !st.repair.active() {
 		t.Error("the repair ended at the gap")
 	}

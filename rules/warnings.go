@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"herringbone/rules/spec"
 	"herringbone/storage/aggregate"
 )
 
@@ -29,13 +30,13 @@ func (r *rule) noteWarnings(warnings annotations.Annotations) {
 }
 
 func (r *rule) addWarning(w error) {
-	if text := shorten(w).Error(); len(r.warnings) < maxWarnings && !slices.Contains(r.warnings, text) {
+	if text := spec.Shorten(w).Error(); len(r.warnings) < maxWarnings && !slices.Contains(r.warnings, text) {
 		r.warnings = append(r.warnings, text)
 	}
 }
 
 // groupWarnings says what keeps the alerts of a group from being sent although its rules are healthy.
-func (m *Manager) groupWarnings(g *Group) (warnings []string) {
+func (m *Manager) groupWarnings(g *spec.Group) (warnings []string) {
 	if m.opts.Sink == nil {
 		return nil
 	}
@@ -43,18 +44,8 @@ func (m *Manager) groupWarnings(g *Group) (warnings []string) {
 		warnings = append(warnings, "alerts are not sent, because the tenant's Alertmanager is missing from the configuration")
 	}
 	s := m.settings.Load()
-	if delay, name := m.senders.slowest(g.Tenant, s, time.Now()); delay > g.schedule(s).offset+s.tolerance() {
+	if delay, name := m.senders.slowest(g.Tenant, s, time.Now()); delay > g.Schedule(s).Offset+s.Tolerance() {
 		warnings = append(warnings, fmt.Sprintf("evaluation is delayed by sender %s, which is %v behind", cmp.Or(name, "(unknown to this node since it started)"), delay.Round(time.Second)))
 	}
 	return warnings
-}
-
-// IgnoredSettings returns a warning for each file or namespace whose groups have a setting without effect.
-func IgnoredSettings(groups ...*Group) (warnings []string) {
-	for _, g := range groups {
-		if g.PartialResponseStrategy != "" {
-			warnings = append(warnings, g.Namespace+": partial_response_strategy is ignored, because rules never use partial results")
-		}
-	}
-	return slices.Compact(warnings)
 }

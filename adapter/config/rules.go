@@ -15,7 +15,7 @@ import (
 	promconfig "github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/rules"
+	"herringbone/rules/spec"
 	"herringbone/storage/series"
 )
 
@@ -88,16 +88,16 @@ func (a AlertingConfig) prepare(list []*promconfig.AlertmanagerConfig, dir strin
 
 // RuleSet is a valid set of rule files.
 type RuleSet struct {
-	Files  []rules.File
-	Groups []*rules.Group
+	Files  []spec.File
+	Groups []*spec.Group
 }
 
 // ReadRuleFiles reads rule_files. previous is the last valid set, if there is one.
 //
 // Wildcards skip absent and unreadable directories, such as lost+found. With rules.watch_files, that is an error where the
 // previous set had files, because their rules would otherwise count as removed.
-func (c Config) ReadRuleFiles(previous []rules.File) ([]rules.File, error) {
-	files, err := rules.ReadFiles(c.RuleFiles)
+func (c Config) ReadRuleFiles(previous []spec.File) ([]spec.File, error) {
+	files, err := spec.ReadFiles(c.RuleFiles)
 	if err != nil || !c.Rules.WatchFiles {
 		return files, err
 	}
@@ -145,7 +145,7 @@ func dirBeforeWildcard(pattern string) string {
 }
 
 // LoadRuleFiles is ReadRuleFiles followed by ParseRuleFiles.
-func (c Config) LoadRuleFiles(previous []rules.File) (RuleSet, error) {
+func (c Config) LoadRuleFiles(previous []spec.File) (RuleSet, error) {
 	files, err := c.ReadRuleFiles(previous)
 	if err != nil {
 		return RuleSet{}, err
@@ -154,8 +154,8 @@ func (c Config) LoadRuleFiles(previous []rules.File) (RuleSet, error) {
 }
 
 // ParseRuleFiles validates files that have already been read.
-func (c Config) ParseRuleFiles(files []rules.File) (RuleSet, error) {
-	groups, err := rules.ParseFiles(files, series.Tenant(c.Rules.Tenant), c.Query.Options().Parser())
+func (c Config) ParseRuleFiles(files []spec.File) (RuleSet, error) {
+	groups, err := spec.ParseFiles(files, series.Tenant(c.Rules.Tenant), c.Query.Options().Parser())
 	if err != nil {
 		return RuleSet{}, err
 	}
@@ -163,8 +163,8 @@ func (c Config) ParseRuleFiles(files []rules.File) (RuleSet, error) {
 }
 
 // RuleSettings returns all settings for rules except the files and the external URL.
-func (c Config) RuleSettings() rules.Settings {
-	s := rules.Settings{
+func (c Config) RuleSettings() spec.Settings {
+	s := spec.Settings{
 		Parser: c.Query.Options().Parser(), Interval: time.Duration(c.Global.EvaluationInterval), QueryOffset: time.Duration(c.Global.RuleQueryOffset),
 		MaxCatchUp: time.Duration(c.Rules.MaxCatchUp), ResendDelay: time.Duration(c.Rules.ResendDelay),
 		ExternalLabels: labels.FromMap(c.Global.ExternalLabels), TenantLabel: c.Rules.TenantLabel, Alerting: *c.Alerting.prometheus(c.Alerting.Alertmanagers),

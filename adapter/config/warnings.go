@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/prometheus/model/relabel"
 
 	"herringbone/compactor/plan"
-	"herringbone/rules"
+	"herringbone/rules/spec"
 )
 
 // Warnings describes settings that are valid but have no effect, or probably not the intended one.
@@ -24,7 +24,7 @@ func (c Config) Warnings() (warnings []string) {
 		warnings = append(warnings, "~ is not expanded in backup.to, so the backup is in the working directory: use an absolute path")
 	}
 	for _, pattern := range c.RuleFiles {
-		if paths, err := rules.MatchFiles([]string{pattern}); err == nil && len(paths) == 0 {
+		if paths, err := spec.MatchFiles([]string{pattern}); err == nil && len(paths) == 0 {
 			warnings = append(warnings, fmt.Sprintf("the pattern %q in rule_files matches no file", pattern))
 		}
 	}

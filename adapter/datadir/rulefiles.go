@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 
 	"herringbone/internal/fsys"
-	"herringbone/rules"
+	"herringbone/rules/spec"
 )
 
 const (
@@ -23,11 +23,11 @@ type savedRuleFiles struct {
 	Format int    `json:"format"`
 	Tenant string `json:"tenant"`
 	// Files have their original paths, which identify their groups and therefore the state of their alerts. Their text is in base64.
-	Files []rules.File `json:"files"`
+	Files []spec.File `json:"files"`
 }
 
 // SaveRuleFiles replaces the directory's copy of the rule files. Without files, it removes the copy.
-func SaveRuleFiles(dir, tenant string, files []rules.File) error {
+func SaveRuleFiles(dir, tenant string, files []spec.File) error {
 	if len(files) == 0 {
 		return removeMarker(dir, ruleFilesName)
 	}
@@ -43,7 +43,7 @@ func SaveRuleFiles(dir, tenant string, files []rules.File) error {
 }
 
 // SavedRuleFiles returns the files that SaveRuleFiles has saved, if any. It never returns the rules of another tenant.
-func SavedRuleFiles(dir, tenant string) ([]rules.File, error) {
+func SavedRuleFiles(dir, tenant string) ([]spec.File, error) {
 	name := filepath.Join(dir, ruleFilesName)
 	text, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {

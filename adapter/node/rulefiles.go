@@ -13,7 +13,7 @@ import (
 	"herringbone/adapter/datadir"
 	"herringbone/internal/human"
 	"herringbone/internal/instrument"
-	"herringbone/rules"
+	"herringbone/rules/spec"
 	"herringbone/storage/series"
 )
 
@@ -66,7 +66,7 @@ type ruleChoice struct {
 }
 
 // choose reads the rule files for a start or a reload, and falls back to lastValid. It fails only without rules.watch_files.
-func (f *ruleFiles) choose(c config.Config, lastValid []rules.File) (ruleChoice, error) {
+func (f *ruleFiles) choose(c config.Config, lastValid []spec.File) (ruleChoice, error) {
 	set, invalid := c.LoadRuleFiles(lastValid)
 	if invalid == nil || !c.Rules.WatchFiles {
 		return ruleChoice{RuleSet: set}, invalid
@@ -93,7 +93,7 @@ func (f *ruleFiles) use(c config.Config, choice ruleChoice) {
 }
 
 // loadAtStart returns the groups to start with.
-func (f *ruleFiles) loadAtStart(c config.Config) ([]*rules.Group, error) {
+func (f *ruleFiles) loadAtStart(c config.Config) ([]*spec.Group, error) {
 	saved, unusable := datadir.SavedRuleFiles(f.dir, c.Rules.Tenant)
 	choice, err := f.choose(c, saved)
 	if err != nil {
@@ -117,8 +117,8 @@ func (f *ruleFiles) chooseForReload(before, c config.Config) (ruleChoice, error)
 
 // accept records that a valid set is in effect.
 func (f *ruleFiles) accept(c config.Config, set config.RuleSet) {
-	logged := rules.IgnoredSettings(f.current.Groups...)
-	for _, warning := range rules.IgnoredSettings(set.Groups...) {
+	logged := spec.IgnoredSettings(f.current.Groups...)
+	for _, warning := range spec.IgnoredSettings(set.Groups...) {
 		if !slices.Contains(logged, warning) {
 			f.log.Warn(warning)
 		}

@@ -16,11 +16,12 @@ import (
 	"herringbone/adapter/config"
 	"herringbone/ring"
 	"herringbone/rules"
+	"herringbone/rules/spec"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
 )
 
-func (n *node) ruleSettings(c config.Config, groups []*rules.Group) (s rules.Settings, err error) {
+func (n *node) ruleSettings(c config.Config, groups []*spec.Group) (s spec.Settings, err error) {
 	s = c.RuleSettings()
 	s.Files = groups
 	if s.ExternalURL, err = url.Parse(strings.TrimSuffix(n.pageURL, "/")); err != nil {

@@ -8,7 +8,7 @@ import (
 
 	"herringbone/adapter/config"
 	"herringbone/internal/work"
-	"herringbone/rules"
+	"herringbone/rules/spec"
 )
 
 // ruleFileInterval is how often rules.watch_files reads the files. It compares their contents, which works for every
@@ -67,7 +67,7 @@ func (r *reloader) checkRuleFiles() {
 }
 
 // digestRuleFiles identifies a result of ReadRuleFiles.
-func digestRuleFiles(files []rules.File, err error) string {
+func digestRuleFiles(files []spec.File, err error) string {
 	if err != nil {
 		return err.Error()
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"herringbone/rules"
+	"herringbone/rules/spec"
 )
 
 // Backfill has a node compute the history of recording rules. Rules are computed one after the other over the whole
@@ -32,7 +33,7 @@ type Backfill struct {
 
 // BackfillRule is a recording rule, as its group and its index in the group.
 type BackfillRule struct {
-	Group *rules.Group
+	Group *spec.Group
 	Index int
 }
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/rulefmt"
 
-	"herringbone/rules"
+	"herringbone/rules/spec"
 )
 
 func TestBackfillResumes(t *testing.T) {
@@ -33,7 +33,7 @@ func TestBackfillResumes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	g := &rules.Group{RuleGroup: rules.RuleGroup{RuleGroup: rulefmt.RuleGroup{Rules: make([]rulefmt.Rule, 2)}}}
+	g := &spec.Group{RuleGroup: spec.RuleGroup{RuleGroup: rulefmt.RuleGroup{Rules: make([]rulefmt.Rule, 2)}}}
 	b := &Backfill{Node: node, Rules: []BackfillRule{{g, 0}, {g, 1}}, MaxT: 25, ProgressFile: filepath.Join(t.TempDir(), "progress")}
 	if _, err := b.Run(t.Context()); err == nil {
 		t.Fatal("the first run succeeded")

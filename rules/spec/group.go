@@ -1,4 +1,4 @@
-package rules
+package spec
 
 import (
 	"bytes"
@@ -44,33 +44,48 @@ type Group struct {
 	Tenant    series.Tenant
 	Namespace string // For a group from a file, the path.
 
-	fromFile   bool
-	id         string
-	deletion   string // The tenant's entry in series.Deletions when the group was loaded. The group ends when that changes.
-	definition string // RuleGroup as YAML.
-	size       int64  // expandedSize, plus selectors and metered templates. Zero for a group from a file.
-	rules      []ruleDefinition
+	FromFile    bool
+	ID          string
+	Deletion    string // The tenant's entry in series.Deletions when the group was loaded. The group ends when that changes.
+	definition  string // RuleGroup as YAML.
+	Size        int64  // expandedSize, plus selectors and metered templates. Zero for a group from a file.
+	ParsedRules []RuleDefinition
 }
 
-// asSource attributes the queries under the returned context to the group.
-func (g *Group) asSource(ctx context.Context) context.Context {
+// AsSource attributes the queries under the returned context to the group.
+func (g *Group) AsSource(ctx context.Context) context.Context {
 	return queries.WithRuleGroup(ctx, g.Namespace, g.Name)
 }
 
-// ruleDefinition is a parsed rule.
-type ruleDefinition struct {
+// RuleDefinition is a parsed rule.
+type RuleDefinition struct {
 	rulefmt.Rule
 	expression
-	key         string        // Identifies the rule across edits of its group.
-	labels      labels.Labels // Including the group's.
-	annotations labels.Labels
-	metered     map[string]string // Replacements for the templates of a rule that is not from a file.
+	Key           string        // Identifies the rule across edits of its group.
+	LabelSet      labels.Labels // Including the group's.
+	AnnotationSet labels.Labels
+	Metered       map[string]string // Replacements for the templates of a rule that is not from a file.
 }
 
-func (d *ruleDefinition) name() string { return d.Record + d.Alert }
+// Name returns the name of the recorded metric or of the alert.
+func (d *RuleDefinition) Name() string { return d.Record + d.Alert }
 
-// withoutTypeAndUnit removes the labels that Prometheus reserves for metadata. Only a metadata block can set them.
-func withoutTypeAndUnit(ls labels.Labels) labels.Labels {
+// The series that alerting rules write.
+const (
+	AlertsMetric   = "ALERTS"
+	ForStateMetric = "ALERTS_FOR_STATE"
+)
+
+// Metrics returns the names of the metrics that the rule writes.
+func (d *RuleDefinition) Metrics() []string {
+	if d.Alert != "" {
+		return []string{AlertsMetric, ForStateMetric}
+	}
+	return []string{d.Record}
+}
+
+// WithoutTypeAndUnit removes the labels that Prometheus reserves for metadata. Only a metadata block can set them.
+func WithoutTypeAndUnit(ls labels.Labels) labels.Labels {
 	if !ls.Has(model.MetricTypeLabel) && !ls.Has(model.MetricUnitLabel) {
 		return ls
 	}
@@ -162,7 +177,7 @@ func parseFile(path string, text []byte, tenant series.Tenant, p parser.Parser) 
 	var errs []error
 	names := map[string]bool{}
 	for _, node := range nodes.Groups {
-		g := &Group{Tenant: tenant, Namespace: path, fromFile: true}
+		g := &Group{Tenant: tenant, Namespace: path, FromFile: true}
 		problems := g.parse(&node, p)
 		if names[g.Name] {
 			problems = append(problems, fmt.Errorf("line %d: group name %q is repeated", node.Line, g.Name))
@@ -178,7 +193,7 @@ func parseFile(path string, text []byte, tenant series.Tenant, p parser.Parser) 
 	return groups, nil
 }
 
-var errTooLarge = fmt.Errorf("it is larger than %s after YAML aliases, group labels and regular expressions are expanded: split it, or simplify its rules", human.Bytes(maxExpandedBytes))
+var errTooLarge = fmt.Errorf("it is larger than %s after YAML aliases, group labels and regular expressions are expanded: split it, or simplify its rules", human.Bytes(MaxExpandedBytes))
 
 // checkYAML rejects text that would be too expensive to decode. yaml.v3 expands aliases, compares all pairs of keys in a
 // mapping, and formats an error for each pair that is equal.
@@ -187,7 +202,7 @@ func checkYAML(text []byte) error {
 	if err := yaml.Unmarshal(text, &root); err != nil {
 		return errors.New(human.YAML(err.Error()))
 	}
-	left := maxExpandedBytes
+	left := MaxExpandedBytes
 	return checkNode(&root, 0, &left)
 }
 
@@ -218,8 +233,8 @@ func checkNode(n *yaml.Node, depth int, left *int) error {
 	return nil
 }
 
-// parseGroup parses a single group, as the API receives it and the catalog stores it.
-func parseGroup(text []byte, tenant series.Tenant, namespace string, p parser.Parser) (*Group, error) {
+// ParseGroup parses a single group, as the API receives it and the catalog stores it.
+func ParseGroup(text []byte, tenant series.Tenant, namespace string, p parser.Parser) (*Group, error) {
 	g := &Group{Tenant: tenant, Namespace: namespace}
 	var node yaml.Node
 	var fields RuleGroup
@@ -227,26 +242,26 @@ func parseGroup(text []byte, tenant series.Tenant, namespace string, p parser.Pa
 	if err == nil {
 		err = decode(text, &fields, &node)
 	}
-	g.size = expandedSize(&fields)
-	compiled := g.size
-	for i := 0; i < len(fields.Rules) && compiled <= maxExpandedBytes; i++ {
-		compiled += regexpGrowth(fields.Rules[i].Expr, maxExpandedBytes)
+	g.Size = expandedSize(&fields)
+	compiled := g.Size
+	for i := 0; i < len(fields.Rules) && compiled <= MaxExpandedBytes; i++ {
+		compiled += regexpGrowth(fields.Rules[i].Expr, MaxExpandedBytes)
 	}
-	if err == nil && compiled > maxExpandedBytes {
+	if err == nil && compiled > MaxExpandedBytes {
 		err = errTooLarge
 	}
 	if err == nil {
 		err = errors.Join(g.parse(&node, p)...)
 	}
 	if err != nil {
-		return nil, series.Errorf(series.ErrInvalid, "invalid rule group: %w", shorten(err))
+		return nil, series.Errorf(series.ErrInvalid, "invalid rule group: %w", Shorten(err))
 	}
-	for _, d := range g.rules {
-		for _, s := range d.selectors {
-			g.size += matcherOverhead * int64(1+len(s.matchers))
+	for _, d := range g.ParsedRules {
+		for _, s := range d.Selectors {
+			g.Size += matcherOverhead * int64(1+len(s.matchers))
 		}
-		for _, template := range d.metered {
-			g.size += int64(len(template))
+		for _, template := range d.Metered {
+			g.Size += int64(len(template))
 		}
 	}
 	return g, nil
@@ -334,38 +349,38 @@ func (g *Group) parse(node *yaml.Node, p parser.Parser) (errs []error) {
 	for _, node := range nodes.Rules {
 		d, problems := g.parseRule(&node, p)
 		for _, err := range problems {
-			errs = append(errs, fmt.Errorf("line %d: group %.255q, rule %.255q: %w", node.Line, g.Name, d.name(), err))
+			errs = append(errs, fmt.Errorf("line %d: group %.255q, rule %.255q: %w", node.Line, g.Name, d.Name(), err))
 		}
-		if !g.fromFile && len(errs) >= maxProblems {
+		if !g.FromFile && len(errs) >= maxProblems {
 			return errs
 		}
-		repeats[d.key]++
-		d.key = fmt.Sprint(d.key, repeats[d.key])
-		g.rules = append(g.rules, d)
+		repeats[d.Key]++
+		d.Key = fmt.Sprint(d.Key, repeats[d.Key])
+		g.ParsedRules = append(g.ParsedRules, d)
 	}
-	text, err := yaml.Marshal(encodable(&g.RuleGroup))
+	text, err := yaml.Marshal(Encodable(&g.RuleGroup))
 	if err != nil {
 		errs = append(errs, err)
 	}
 	source := "api"
-	if g.fromFile {
+	if g.FromFile {
 		source = "file"
 	}
 	sum := sha256.Sum256(fmt.Appendf(nil, "%s\x00%s\x00%s\x00%s\x00", source, g.Tenant, g.Namespace, g.Name))
-	g.id, g.definition = hex.EncodeToString(sum[:16]), string(text)
+	g.ID, g.definition = hex.EncodeToString(sum[:16]), string(text)
 	return errs
 }
 
-func (g *Group) parseRule(node *yaml.Node, p parser.Parser) (d ruleDefinition, errs []error) {
+func (g *Group) parseRule(node *yaml.Node, p parser.Parser) (d RuleDefinition, errs []error) {
 	err := node.Decode(&d.Rule)
 	if err != nil {
 		return d, []error{err}
 	}
-	d.labels, d.annotations = promrules.FromMaps(g.Labels, d.Labels), labels.FromMap(d.Annotations)
-	d.key = d.name() + d.labels.String()
-	d.labels = withoutTypeAndUnit(d.labels)
-	if !g.fromFile { // These limits also bound the cost of Validate.
-		if len(d.name()) > maxRuleNameBytes {
+	d.LabelSet, d.AnnotationSet = promrules.FromMaps(g.Labels, d.Labels), labels.FromMap(d.Annotations)
+	d.Key = d.Name() + d.LabelSet.String()
+	d.LabelSet = WithoutTypeAndUnit(d.LabelSet)
+	if !g.FromFile { // These limits also bound the cost of Validate.
+		if len(d.Name()) > maxRuleNameBytes {
 			return d, []error{fmt.Errorf("the name is longer than %d bytes", maxRuleNameBytes)}
 		}
 		if err := d.meterTemplates(); err != nil {
@@ -381,63 +396,77 @@ func (g *Group) parseRule(node *yaml.Node, p parser.Parser) (d ruleDefinition, e
 	}
 	d.expression = summarize(parsed.expr)
 	if parsed.expr == rejectedExpr {
-		d.expression = expression{text: d.Expr, usesTime: true}
+		d.expression = expression{Text: d.Expr, usesTime: true}
 	}
-	d.readsMore = d.readsMore || d.Alert != "" && strings.Contains(d.labels.String()+d.annotations.String(), "query")
+	d.readsMore = d.readsMore || d.Alert != "" && strings.Contains(d.LabelSet.String()+d.AnnotationSet.String(), "query")
 	if t := parsed.expr.Type(); t != parser.ValueTypeVector && t != parser.ValueTypeScalar {
 		errs = append(errs, fmt.Errorf("the expression returns a %s, but must return an instant vector or a scalar", parser.DocumentedType(t)))
 	}
 	return d, errs
 }
 
-// evaluated returns the version of a group that a checkpoint, which may be nil, belongs to.
-func (g *Group) evaluated(c *checkpoint) *Group {
-	if c == nil || c.Definition == "" || c.Definition == g.definition {
-		return g
-	}
-	other := &Group{Tenant: g.Tenant, Namespace: g.Namespace, fromFile: true}
+// WithDefinition returns another version of a group from a file, or g if the definition is invalid.
+func (g *Group) WithDefinition(definition string) *Group {
+	other := &Group{Tenant: g.Tenant, Namespace: g.Namespace, FromFile: true}
 	var node yaml.Node
-	if yaml.Unmarshal([]byte(c.Definition), &node) != nil || len(other.parse(&node, storedParser)) > 0 {
+	if yaml.Unmarshal([]byte(definition), &node) != nil || len(other.parse(&node, StoredParser)) > 0 {
 		return g
 	}
 	return other
 }
 
+// WithDeletion returns a copy of a group that belongs to one incarnation of its tenant. See Group.Deletion.
+func (g *Group) WithDeletion(deletion string) *Group {
+	own := *g
+	own.Deletion = deletion
+	return &own
+}
+
+// IgnoredSettings returns a warning for each file or namespace whose groups have a setting without effect.
+func IgnoredSettings(groups ...*Group) (warnings []string) {
+	for _, g := range groups {
+		if g.PartialResponseStrategy != "" {
+			warnings = append(warnings, g.Namespace+": partial_response_strategy is ignored, because rules never use partial results")
+		}
+	}
+	return slices.Compact(warnings)
+}
+
 // Definition returns the group as YAML.
 func (g *Group) Definition() string { return g.definition }
 
-// schedule says when a group is evaluated.
-type schedule struct {
-	interval time.Duration
-	phase    time.Duration // Of the slots within the interval.
-	offset   time.Duration // Between a slot and the time that it queries.
+// Schedule says when a group is evaluated.
+type Schedule struct {
+	Interval time.Duration
+	Phase    time.Duration // Of the slots within the interval.
+	Offset   time.Duration // Between a slot and the time that it queries.
 }
 
-// schedule returns the same slots that Prometheus uses for a group with this file and name.
-func (g *Group) schedule(s *Settings) schedule {
-	sc := schedule{interval: s.Interval, offset: s.QueryOffset}
+// Schedule returns the same slots that Prometheus uses for a group with this file and name.
+func (g *Group) Schedule(s *Settings) Schedule {
+	sc := Schedule{Interval: s.Interval, Offset: s.QueryOffset}
 	if g.Interval != 0 {
-		sc.interval = time.Duration(g.Interval)
+		sc.Interval = time.Duration(g.Interval)
 	}
 	if offset := cmp.Or(g.QueryOffset, g.EvaluationDelay); offset != nil {
-		sc.offset = time.Duration(*offset)
+		sc.Offset = time.Duration(*offset)
 	}
 	if g.Align {
 		return sc
 	}
 	file := g.Namespace
-	if !g.fromFile { // Tenants often have the same groups.
+	if !g.FromFile { // Tenants often have the same groups.
 		file = string(g.Tenant) + "/" + file
 	}
-	sc.phase = time.Duration(labels.FromStrings("name", g.Name, "file", file).Hash() % uint64(sc.interval))
+	sc.Phase = time.Duration(labels.FromStrings("name", g.Name, "file", file).Hash() % uint64(sc.Interval))
 	return sc
 }
 
-// atOrBefore returns the last slot that is not after t.
-func (s schedule) atOrBefore(t time.Time) time.Time {
-	n := t.UnixNano() - int64(s.phase)
-	return time.Unix(0, n-n%int64(s.interval)+int64(s.phase)).UTC()
+// AtOrBefore returns the last slot that is not after t.
+func (s Schedule) AtOrBefore(t time.Time) time.Time {
+	n := t.UnixNano() - int64(s.Phase)
+	return time.Unix(0, n-n%int64(s.Interval)+int64(s.Phase)).UTC()
 }
 
-// after returns the first slot after t.
-func (s schedule) after(t time.Time) time.Time { return s.atOrBefore(t).Add(s.interval) }
+// After returns the first slot after t.
+func (s Schedule) After(t time.Time) time.Time { return s.AtOrBefore(t).Add(s.Interval) }

@@ -1,4 +1,4 @@
-package rules
+package spec
 
 import (
 	"regexp"
@@ -16,26 +16,26 @@ import (
 // expression is what a rule retains of its PromQL. The syntax tree is not retained, because its compiled regular
 // expressions can be thousands of times as large as their text.
 type expression struct {
-	text      string
-	selectors []selector
+	Text      string
+	Selectors []selector
 	readsMore bool // It may read series that its selectors do not match.
 	usesTime  bool // It calls a function whose result can depend on the time of the query.
-	usesRange bool // It refers to the start, end or step of the query.
-	// reach bounds how far before the time of the query it reads, without the lookback. It is not valid if unbounded is set.
-	reach     time.Duration
-	unbounded bool
+	UsesRange bool // It refers to the start, end or step of the query.
+	// Reach bounds how far before the time of the query it reads, without the lookback. It is not valid if unbounded is set.
+	Reach     time.Duration
+	Unbounded bool
 }
 
 // selector is a series selector without its regular expressions.
 type selector struct {
-	metric   string // Empty if it can match several metrics.
+	Metric   string // Empty if it can match several metrics.
 	matchers []*labels.Matcher
 	names    string // A regular expression for the metric name, if there is one that is cheap to compile.
-	past     bool   // It reads more than the latest samples.
+	Past     bool   // It reads more than the latest samples.
 }
 
-// nameFilter returns a test for the metrics that a selector without a fixed name may match.
-func (s selector) nameFilter() func(string) bool {
+// NameFilter returns a test for the metrics that a selector without a fixed name may match.
+func (s selector) NameFilter() func(string) bool {
 	if m, err := labels.NewFastRegexMatcher(s.names); s.names != "" && err == nil {
 		return m.MatchString
 	}
@@ -51,32 +51,32 @@ func isRange(n parser.Node) bool {
 }
 
 func summarize(expr parser.Expr) expression {
-	e := expression{text: expr.String()}
+	e := expression{Text: expr.String()}
 	parser.Inspect(expr, func(n parser.Node, path []parser.Node) error {
 		switch n := n.(type) {
 		case *parser.VectorSelector:
 			reach, known := reachOf(append(slices.Clip(path), n))
-			e.reach, e.unbounded = max(e.reach, reach), e.unbounded || !known
-			s := selector{past: n.OriginalOffset != 0 || n.OriginalOffsetExpr != nil || n.Timestamp != nil || slices.ContainsFunc(path, isRange)}
+			e.Reach, e.Unbounded = max(e.Reach, reach), e.Unbounded || !known
+			s := selector{Past: n.OriginalOffset != 0 || n.OriginalOffsetExpr != nil || n.Timestamp != nil || slices.ContainsFunc(path, isRange)}
 			for _, m := range n.LabelMatchers {
 				if m.Name == labels.MetricName && m.Type == labels.MatchEqual {
-					s.metric = m.Value
+					s.Metric = m.Value
 				} else if m.Name != labels.MetricName && !isRegexp(m) {
 					s.matchers = append(s.matchers, m)
 				} else if m.Name == labels.MetricName && m.Type == labels.MatchRegexp && len(m.Value)+classCost(m.Value) <= maxPatternBytes && !strings.Contains(m.Value, "{") {
 					s.names = m.Value
 				}
 			}
-			e.selectors = append(e.selectors, s)
-			e.usesRange = e.usesRange || n.StartOrEnd != 0 || n.OriginalOffsetExpr != nil
+			e.Selectors = append(e.Selectors, s)
+			e.UsesRange = e.UsesRange || n.StartOrEnd != 0 || n.OriginalOffsetExpr != nil
 		case *parser.MatrixSelector:
-			e.usesRange = e.usesRange || n.RangeExpr != nil
+			e.UsesRange = e.UsesRange || n.RangeExpr != nil
 		case *parser.SubqueryExpr:
-			e.usesRange = e.usesRange || n.StartOrEnd != 0 || n.OriginalOffsetExpr != nil || n.RangeExpr != nil || n.StepExpr != nil
+			e.UsesRange = e.UsesRange || n.StartOrEnd != 0 || n.OriginalOffsetExpr != nil || n.RangeExpr != nil || n.StepExpr != nil
 		case *parser.Call:
 			e.usesTime = e.usesTime || dependsOnTime(n)
 			e.readsMore = e.readsMore || n.Func.Name == "info"
-			e.usesRange = e.usesRange || slices.Contains([]string{"start", "end", "range", "step"}, n.Func.Name)
+			e.UsesRange = e.UsesRange || slices.Contains([]string{"start", "end", "range", "step"}, n.Func.Name)
 		}
 		return nil
 	})
@@ -89,8 +89,8 @@ func dependsOnTime(call *parser.Call) bool {
 	return readsClock || name == "timestamp" || slices.Contains(call.Func.ArgTypes, parser.ValueTypeMatrix)
 }
 
-// isConstant reports whether the expression always has the same result, like vector(1).
-func (e *expression) isConstant() bool { return len(e.selectors) == 0 && !e.usesTime }
+// IsConstant reports whether the expression always has the same result, like vector(1).
+func (e *expression) IsConstant() bool { return len(e.Selectors) == 0 && !e.usesTime }
 
 // reachOf adds up the ranges and offsets on the path to a selector. Fixed times and computed durations make that unknown.
 func reachOf(path []parser.Node) (reach time.Duration, known bool) {
@@ -125,15 +125,15 @@ func isRegexp(m *labels.Matcher) bool {
 	return m.Type == labels.MatchRegexp || m.Type == labels.MatchNotRegexp
 }
 
-// reads reports whether the expression may read a metric for which is returns true.
-func (e *expression) reads(is func(metric string) bool) bool {
-	return e.readsMore || slices.ContainsFunc(e.selectors, func(s selector) bool { return s.metric == "" || is(s.metric) })
+// Reads reports whether the expression may read a metric for which is returns true.
+func (e *expression) Reads(is func(metric string) bool) bool {
+	return e.readsMore || slices.ContainsFunc(e.Selectors, func(s selector) bool { return s.Metric == "" || is(s.Metric) })
 }
 
-// mayWrite reports whether the constant labels of a rule allow its series to satisfy the matchers of a selector.
-func (d *ruleDefinition) mayWrite(s selector) bool {
+// MayWrite reports whether the constant labels of a rule allow its series to satisfy the matchers of a selector.
+func (d *RuleDefinition) MayWrite(s selector) bool {
 	return !slices.ContainsFunc(s.matchers, func(m *labels.Matcher) bool {
-		value := d.labels.Get(m.Name)
+		value := d.LabelSet.Get(m.Name)
 		switch {
 		case d.Alert == "":
 		case m.Name == labels.AlertName:
@@ -200,6 +200,11 @@ func regexpGrowth(text string, limit int64) (n int64) {
 	return n
 }
 
+// StoredParser accepts everything that any node may have stored. A feature that is disabled here fails at evaluation.
+var StoredParser = uncompiledParser{parser.NewParser(parser.Options{
+	EnableExperimentalFunctions: true, EnableBinopFillModifiers: true,
+})}
+
 // uncompiledParser parses expressions that have been validated before, without compiling their regular expressions. The
 // resulting matchers can be printed, but not used.
 type uncompiledParser struct{ parser.Parser }
@@ -242,15 +247,15 @@ func (p *recordingParser) ParseExpr(text string) (_ parser.Expr, err error) {
 	return p.expr, err
 }
 
-// lenientParser accepts an expression that another version has stored, but that this one rejects. Its rule then fails at each
+// LenientParser accepts an expression that another version has stored, but that this one rejects. Its rule then fails at each
 // evaluation, where its owner can see and correct it, and the rest of its group keeps running.
-type lenientParser struct{ parser.Parser }
+type LenientParser struct{ parser.Parser }
 
 // rejectedExpr stands for an expression that lenientParser could not parse.
 var rejectedExpr parser.Expr = &parser.NumberLiteral{}
 
 // ParseExpr implements parser.Parser.
-func (p lenientParser) ParseExpr(text string) (parser.Expr, error) {
+func (p LenientParser) ParseExpr(text string) (parser.Expr, error) {
 	if expr, err := p.Parser.ParseExpr(text); err == nil {
 		return expr, nil
 	}

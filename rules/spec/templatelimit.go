@@ -1,4 +1,4 @@
-package rules
+package spec
 
 import (
 	"context"
@@ -10,6 +10,8 @@ import (
 	"strings"
 	"text/template"
 	"text/template/parse"
+
+	"github.com/prometheus/prometheus/model/labels"
 )
 
 // A Go template can loop, recurse and double a string without bound, and cannot be cancelled. Templates from the API are
@@ -30,9 +32,27 @@ var errTemplateBudget = errors.New("the template exceeds its limit of 4 MiB of i
 
 var errPrintfWidth = errors.New("the width and precision in a printf format must be constants below 1000")
 
+// TemplateVariables precede every template.
+const TemplateVariables = "{{$labels := .Labels}}{{$externalLabels := .ExternalLabels}}{{$externalURL := .ExternalURL}}{{$value := .Value}}"
+
+// meterTemplates limits the cost of an alerting rule's templates. See meterTemplate.
+func (d *RuleDefinition) meterTemplates() (err error) {
+	d.Metered = map[string]string{}
+	meter := func(l labels.Label) {
+		if err == nil && d.Alert != "" && strings.Contains(l.Value, "{{") {
+			if d.Metered[l.Value], err = meterTemplate(TemplateVariables + l.Value); err != nil {
+				err = fmt.Errorf("label or annotation %.60q: %w", l.Name, err)
+			}
+		}
+	}
+	d.LabelSet.Range(meter)
+	d.AnnotationSet.Range(meter)
+	return err
+}
+
 // meterTemplate returns an equivalent template that calls the functions of a budget.
 func meterTemplate(text string) (string, error) {
-	if len(text) > len(templateVariables)+maxTemplateBytes {
+	if len(text) > len(TemplateVariables)+maxTemplateBytes {
 		return "", fmt.Errorf("a template is longer than %d bytes", maxTemplateBytes)
 	}
 	root, trees := parse.New(""), map[string]*parse.Tree{}
@@ -143,6 +163,9 @@ func (m *meter) argument(n parse.Node, operand bool, depth int) (text string) {
 	}
 	return text
 }
+
+// MeteredFuncs returns the functions for one expansion of a metered template.
+func MeteredFuncs(ctx context.Context) template.FuncMap { return (&budget{templateBudget}).funcs(ctx) }
 
 // budget is what one expansion may still spend.
 type budget struct{ left int }
