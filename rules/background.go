@@ -3,6 +3,8 @@ package rules
 import (
 	"context"
 	"time"
+
+	"herringbone/rules/senders"
 )
 
 // runBackground runs the two lanes of low priority. A group is repaired only while none of its gaps can be filled.
@@ -24,7 +26,7 @@ func (r *runner) runBackground(ctx context.Context) {
 // prepareBackground updates which slots the lanes have to evaluate. It returns how long they can pause if none is ready.
 func (r *runner) prepareBackground(ctx context.Context) (pause time.Duration) {
 	h := r.horizon()
-	rounds := repairRounds(r.group.Tenant)
+	rounds := senders.RepairRounds(r.group.Tenant)
 	pause = min(rounds.After(h.now).Sub(h.now), time.Minute) // The clock may change.
 	changed := false
 	r.state.Lock()

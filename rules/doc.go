@@ -6,7 +6,7 @@
 //
 // A runner (runner.go) evaluates its group at fixed times, called slots, which are the same on every node. Each rule has
 // its own progress, and waits for the rules that it reads (inputs.go). Only after an outage does it also wait for the
-// tenant's senders (senders.go, wait.go). Three lanes (lane.go) share the work. The live lane (live.go) skips to the
+// tenant's senders (package senders, wait.go). Three lanes (lane.go) share the work. The live lane (live.go) skips to the
 // present, and alone changes alerts and decides what is sent (notice.go). At low priority, the catch-up lane (catchup.go)
 // fills in what was skipped, and the repair lane (repair.go) corrects recorded series after late samples. Firing alerts
 // are renewed independently of all three (renew.go).

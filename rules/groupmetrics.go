@@ -68,7 +68,7 @@ func (m *Manager) measure() {
 	for _, r := range m.runners {
 		t := r.group.Tenant
 		if _, found := delays[t]; !found {
-			delays[t], _ = m.senders.slowest(t, m.settings.Load(), now)
+			delays[t], _ = m.senders.Slowest(t, m.settings.Load(), now)
 		}
 		routed := m.senderFor(m.opts.Limits(t).Alertmanager) != nil
 		var failing, unrouted float64

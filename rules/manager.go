@@ -20,6 +20,7 @@ import (
 
 	"herringbone/internal/work"
 	"herringbone/rules/notify"
+	"herringbone/rules/senders"
 	"herringbone/rules/spec"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/catalog"
@@ -89,7 +90,7 @@ type Manager struct {
 	senderFor   func(name string) promrules.Sender
 	parsing     *work.FairSemaphore[series.Tenant] // See Manager.parse.
 	memory      *stateMemory
-	senders     senders
+	senders     *senders.Tracker
 	deleteTimes deleteTimes
 	reports     reportTable
 	exchanged   atomic.Pointer[peers]     // At the last successful exchange through the catalog, or nil.
@@ -137,7 +138,7 @@ func New(o Options, s spec.Settings) (*Manager, error) {
 	m := &Manager{
 		opts: o, runners: map[string]*runner{}, suspended: map[string]*runner{}, notifier: notify.New(o.Registerer, o.Logger),
 		liveCapacity: newCapacity(o.MaxConcurrency), backgroundCapacity: newCapacity(o.MaxConcurrency / 4),
-		parsing: work.NewFairSemaphore(maxParsing, func(series.Tenant) int64 { return 1 }), senders: senders{log: o.Logger},
+		parsing: work.NewFairSemaphore(maxParsing, func(series.Tenant) int64 { return 1 }), senders: senders.New(o.Logger),
 		checking: semaphore.NewWeighted(1), refreshing: semaphore.NewWeighted(1), reporting: semaphore.NewWeighted(1),
 		reports: reportTable{direct: map[string]directReport{}}, copies: map[string]*stateCopy{}, peerSlots: map[string]time.Time{},
 		memory:      &stateMemory{limit: maxStateBytes, used: map[allowance]int64{}},
@@ -163,6 +164,16 @@ func (m *Manager) Configure(s spec.Settings) error {
 
 // HasAlertmanager reports whether a named set of Alertmanagers is configured.
 func (m *Manager) HasAlertmanager(name string) bool { return m.notifier.Has(name) }
+
+// Observe notes the samples that a write has stored. It does not retain the batch.
+func (m *Manager) Observe(t series.Tenant, b *series.Batch) {
+	// A replica that has started without the database does not know which tenants have rules. Unless it reports them all, those
+	// that write to it would seem silent to its peers.
+	if m.opts.Cluster && !m.view.Load().complete {
+		m.senders.Add(t)
+	}
+	m.senders.Observe(t, b, m.settings.Load(), reportTerm)
+}
 
 // SetFiles replaces only Settings.Files, and reports whether any group has changed. It must not run concurrently with Configure.
 func (m *Manager) SetFiles(groups []*spec.Group) (changed bool) {
@@ -208,10 +219,10 @@ func (m *Manager) refresh(ctx context.Context) (*view, error) {
 	}
 	for t, id := range v.deletions {
 		if id != old.deletions[t] {
-			m.senders.tenants.Delete(t)
+			m.senders.Forget(t)
 		}
 	}
-	m.senders.track(v.groups)
+	m.senders.Track(v.groups)
 	m.view.Store(v)
 	m.dropUnusedCopies(m.peers()) // A group that is created again starts from scratch.
 	return v, err

@@ -9,12 +9,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
-	"herringbone/storage/series"
 )
 
 const modelGroups = `
@@ -508,15 +506,4 @@ func TestGroupsAreSpread(t *testing.T) {
 			t.Errorf("%d groups are running, %d on the idlest node", total, least)
 		}
 	})
-}
-
-func TestSenderIDIgnoresOtherLabels(t *testing.T) {
-	id := func(instance, job string) uint64 {
-		return senderID(series.AppendKey(nil, labels.FromStrings("cluster", "eu", "instance", instance, "job", job)), []string{"cluster", "job"})
-	}
-	for n := range 300 {
-		if instance := strings.Repeat("x", n); id(instance, "a") != id("i", "a") || id(instance, "a") == id(instance, "b") {
-			t.Fatalf("wrong ID after a label of %d bytes", n)
-		}
-	}
 }

@@ -345,7 +345,7 @@ func TestRestartWithoutDatabaseKeepsTheWaitForSenders(t *testing.T) {
 		time.Sleep(3 * time.Minute)
 		if m := s.nodes[1]; !m.offline() {
 			t.Error("the outage is over")
-		} else if lag, _ := m.senders.slowest("t", m.settings.Load(), time.Now()); lag == 0 {
+		} else if lag, _ := m.senders.Slowest("t", m.settings.Load(), time.Now()); lag == 0 {
 			t.Error("rules do not wait for a silent tenant")
 		}
 	})

@@ -90,7 +90,7 @@ func (m *Manager) evaluateWhileAvailable(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
-	m.senders.tick(m.settings.Load())
+	m.senders.Tick(m.settings.Load())
 	m.pausedAt.Store(nil)
 	m.evaluating.Store(true)
 	watcher.Go(func() {
@@ -105,7 +105,7 @@ func (m *Manager) evaluateWhileAvailable(ctx context.Context) {
 	})
 	watcher.Go(func() {
 		for work.Sleep(ctx, pollEvery) == nil {
-			m.senders.tick(m.settings.Load())
+			m.senders.Tick(m.settings.Load())
 		}
 	})
 	a := &assignment{Manager: m}

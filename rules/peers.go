@@ -8,6 +8,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"herringbone/rules/senders"
 	"herringbone/rules/spec"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
@@ -27,15 +28,14 @@ const (
 
 // report is what a node tells the others, and its own next process. storage/catalog/FORMAT.md describes the JSON.
 type report struct {
-	Available bool                                      `json:"available"`
-	Ticked    int64                                     `json:"ticked"`   // See senders.
-	Files     map[string]bool                           `json:"files"`    // The IDs of the groups in its rule files.
-	Running   map[string]bool                           `json:"running"`  // The IDs of the groups that it claims. See reserve.
-	Notifies  map[series.Tenant]bool                    `json:"notifies"` // Whether it has Alertmanagers for a tenant.
-	Senders   map[series.Tenant]map[uint64]senderReport `json:"senders"`
-	Late      map[series.Tenant]lateSamples             `json:"late,omitempty"`
-	Zone      string                                    `json:"zone,omitempty"`
-	Direct    bool                                      `json:"direct,omitempty"` // It serves ServeState and keeps copies.
+	Available bool                   `json:"available"`
+	Ticked    int64                  `json:"ticked"`   // See senders.Tracker.
+	Files     map[string]bool        `json:"files"`    // The IDs of the groups in its rule files.
+	Running   map[string]bool        `json:"running"`  // The IDs of the groups that it claims. See reserve.
+	Notifies  map[series.Tenant]bool `json:"notifies"` // Whether it has Alertmanagers for a tenant.
+	senders.Summary
+	Zone   string `json:"zone,omitempty"`
+	Direct bool   `json:"direct,omitempty"` // It serves ServeState and keeps copies.
 }
 
 // peers is the state of all nodes at one time. It is immutable.
@@ -118,12 +118,12 @@ func (m *Manager) report() *report {
 		Zone:      m.opts.Zone,
 		Direct:    m.opts.Cluster && m.view.Load().complete,
 		Available: m.evaluating.Load(),
-		Ticked:    m.senders.ticked.Load(),
+		Ticked:    m.senders.Ticked.Load(),
 		Files:     map[string]bool{},
 		Running:   map[string]bool{},
 		Notifies:  map[series.Tenant]bool{},
 	}
-	r.Senders, r.Late = m.senders.report()
+	r.Summary = m.senders.Report()
 	v := m.view.Load()
 	for _, g := range v.groups {
 		alerting := v.settings.AlertingOf(m.opts.Limits(g.Tenant).Alertmanager)
@@ -186,13 +186,14 @@ func (m *Manager) exchange(ctx context.Context) error {
 
 // applyReports merges what the other nodes know about senders, and updates this node's own report. It returns theirs.
 func (m *Manager) applyReports() (others []*report) {
+	var heard []senders.Summary
 	for node, r := range m.peers().reports {
 		if node != m.opts.Node {
-			others = append(others, r)
+			others, heard = append(others, r), append(heard, r.Summary)
 		}
 	}
 	m.discountOutage(others)
-	m.senders.merge(others, m.settings.Load())
+	m.senders.Merge(heard, m.settings.Load())
 	m.reports.setOwn(m.report())
 	return others
 }
@@ -208,8 +209,8 @@ func (m *Manager) discountOutage(others []*report) {
 			continue
 		}
 		availableUntil := r.Ticked + saveEvery.Milliseconds() // Its next report is due then.
-		ticked := max(m.senders.ticked.Load(), availableUntil)
-		m.senders.ticked.Store(min(ticked, time.Now().UnixMilli()))
+		ticked := max(m.senders.Ticked.Load(), availableUntil)
+		m.senders.Ticked.Store(min(ticked, time.Now().UnixMilli()))
 	}
 }
 
@@ -261,7 +262,7 @@ func (m *Manager) restoreSenders(ctx context.Context) error {
 			latest = r
 		}
 	}
-	m.senders.ticked.Store(max(m.senders.ticked.Load(), latest.Ticked))
-	m.senders.merge([]*report{latest}, m.settings.Load())
+	m.senders.Ticked.Store(max(m.senders.Ticked.Load(), latest.Ticked))
+	m.senders.Merge([]senders.Summary{latest.Summary}, m.settings.Load())
 	return err
 }

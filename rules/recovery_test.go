@@ -64,7 +64,7 @@ func TestPauseDelaysEvaluation(t *testing.T) {
 		defer kill()
 		time.Sleep(5 * time.Minute)
 		synctest.Wait()
-		m.senders.ticked.Add(-120_000)
+		m.senders.Ticked.Add(-120_000)
 		before := w.count()
 		if time.Sleep(25 * time.Second); w.count() != before {
 			t.Error("rules ran before clients could send their backlog")

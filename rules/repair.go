@@ -4,14 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 
+	"herringbone/rules/senders"
 	"herringbone/rules/spec"
-	"herringbone/storage/series"
 )
 
 // The repair lane evaluates recording rules again after late samples have arrived.
@@ -33,10 +32,7 @@ import (
 // The catch-up lane does not follow this rule. Apart from the slot that ends a gap, it evaluates slots that have no result,
 // or one from incomplete inputs, so what remains of the data is the best there is.
 
-const (
-	repairEvery        = 10 * time.Minute
-	maxOutdatedRepairs = 4 // Of one rule in a row.
-)
+const maxOutdatedRepairs = 4 // Of one rule in a row.
 
 // repairable reports whether a rule reads a known range of time that is shorter than what the tenant surely retains, and cannot
 // read its own results, even through other rules. Nor may it read a later rule of its group: it first saw that rule's previous result.
@@ -69,43 +65,6 @@ func (r *runner) inputsLostUntil(ctx context.Context, st *ruleState, set *spec.S
 	return lostUntil, err
 }
 
-// repairRounds returns the times of a tenant's rounds. They differ between tenants, which spreads the load.
-func repairRounds(t series.Tenant) spec.Schedule {
-	seconds := xxhash.Sum64String(string(t)) % uint64(repairEvery/time.Second)
-	return spec.Schedule{Interval: repairEvery, Phase: time.Duration(seconds) * time.Second}
-}
-
-// lateSamples has the timestamp of a tenant's oldest late sample for each round that has one, both in Unix milliseconds.
-// Past rounds are retained for groups that were not running at the time.
-type lateSamples map[int64]int64
-
-// add notes a sample for the first round that all other nodes will hear of in time.
-func (l lateSamples) add(t series.Tenant, timestamp int64, now time.Time) {
-	round := repairRounds(t).After(now.Add(reportTerm)).UnixMilli()
-	l[round] = earliest(l[round], timestamp)
-}
-
-func (l lateSamples) merge(other lateSamples) {
-	for round, oldest := range other {
-		l[round] = earliest(l[round], oldest)
-	}
-}
-
-// expire removes the rounds before a time.
-func (l lateSamples) expire(before time.Time) {
-	maps.DeleteFunc(l, func(round, _ int64) bool { return round < before.UnixMilli() })
-}
-
-// oldest returns the oldest timestamp of the rounds in (after, until], or 0.
-func (l lateSamples) oldest(after, until time.Time) (timestamp int64) {
-	for round, oldest := range l {
-		if round > after.UnixMilli() && round <= until.UnixMilli() {
-			timestamp = earliest(timestamp, oldest)
-		}
-	}
-	return timestamp
-}
-
 // repairState says how far a recording rule has been repaired. It is zero for an alerting rule.
 type repairState struct {
 	// Version identifies the expression and the schedule. A repair must only overwrite results of the same ones.
@@ -127,7 +86,7 @@ func (r *runner) restoreRepair(st *ruleState) {
 	version := xxhash.Sum64String(fmt.Sprintf("{%d %d %d}%s", sc.Interval, sc.Phase, sc.Offset, st.Text)) // It is saved, so the text must not change.
 	st.repair = st.saved.Repair
 	if st.repair.Version != version {
-		st.repair = repairState{Version: version, Since: st.Last, Round: repairRounds(r.group.Tenant).AtOrBefore(time.Now())}
+		st.repair = repairState{Version: version, Since: st.Last, Round: senders.RepairRounds(r.group.Tenant).AtOrBefore(time.Now())}
 	}
 }
 
@@ -143,7 +102,7 @@ func (r *runner) updateRepair(st *ruleState, h horizon, round time.Time) {
 	}
 	sc, next := r.schedule, st.repair.Next
 	if !round.Equal(st.repair.Round) {
-		if oldest := r.senders.oldestLate(r.group.Tenant, st.repair.Round, round); oldest != 0 {
+		if oldest := r.senders.OldestLate(r.group.Tenant, st.repair.Round, round); oldest != 0 {
 			first := sc.After(time.UnixMilli(oldest - 1).Add(sc.Offset)) // The first slot that can read the sample.
 			if next.IsZero() || first.Before(next) {
 				next = first

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
+
+	"herringbone/rules/senders"
 )
 
 func TestRepairOutcomes(t *testing.T) {
@@ -34,7 +36,7 @@ func TestRepairOutcomes(t *testing.T) {
 				time.Sleep(270 * time.Second)
 				s.setSpeed(100, "b")
 				s.awaitRepair()
-				time.Sleep(2 * repairEvery)
+				time.Sleep(2 * senders.RepairEvery)
 				for _, outcome := range []string{repairCorrected, repairPartial, repairSkipped, repairFailed} {
 					want := 0.0
 					if outcome == c.want {

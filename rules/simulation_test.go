@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/internal/work"
+	"herringbone/rules/senders"
 	"herringbone/storage/series"
 )
 
@@ -307,7 +308,7 @@ func (s *simulation) value(expr, job string, at time.Time) (v float64, found boo
 
 // awaitRepair returns when the samples that arrive within the next scrape interval have been used in a repair.
 func (s *simulation) awaitRepair() {
-	round := repairRounds("t").After(time.Now().Add(scrapeEvery + reportTerm))
+	round := senders.RepairRounds("t").After(time.Now().Add(scrapeEvery + reportTerm))
 	time.Sleep(time.Until(round.Add(2 * time.Minute)))
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
+	"herringbone/rules/senders"
 )
 
 // The cause of an incident fires 30 seconds before its symptoms. The recording rules read each other across groups.
@@ -216,7 +217,7 @@ func TestRepairSurvivesOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := simulate(t, 1, oneRawRule)
 		defer s.stop()
-		time.Sleep(time.Until(repairRounds("t").After(s.start.Add(3 * time.Minute))))
+		time.Sleep(time.Until(senders.RepairRounds("t").After(s.start.Add(3 * time.Minute))))
 		s.change(func() { s.speed["b"] = 0 })
 		time.Sleep(4 * time.Minute)
 		s.change(func() { s.speed = map[string]int{"a": 100, "b": 100, "c": 100} })

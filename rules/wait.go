@@ -11,7 +11,7 @@ import (
 // timeline decides which slots of a group are evaluated live, and when. It is saved with the group's state, so it does
 // not matter which node or process runs the group. A slot goes through these states:
 //
-//	future   -> released  it is due, and the tenant is not waiting for a sender that is behind it (see senders.go)
+//	future   -> released  it is due, and the tenant is not waiting for a sender that is behind it (see package senders)
 //	future   -> held      it is due during such a wait
 //	held     -> released  its samples have arrived, or the wait has ended
 //	released -> done      the live lane evaluates it, in order; silently during a wait, or if a later slot was held
@@ -20,7 +20,7 @@ import (
 //
 // Skipped slots are left to the catch-up lane, which never changes an alert.
 //
-// A stall is not the same as an outage. An outage (see senders.go) concerns the samples: no node has accepted them, so
+// A stall is not the same as an outage. An outage (see package senders) concerns the samples: no node has accepted them, so
 // senders have a backlog, and rules wait. A stall concerns one group: no node has run it, so its slots are too old to
 // alert on. A brief outage causes no stall, and a slow takeover is a stall without an outage.
 type timeline struct {
@@ -81,8 +81,8 @@ func (r *runner) horizon() horizon {
 	sc, l := r.schedule, &r.timeline
 	h := horizon{Settings: r.settings.Load(), schedule: sc, now: time.Now()}
 	elapsed := l.see(h.now.Round(0), sc, h.Settings)
-	reconnecting := h.MaxWait > 0 && r.senders.reconnecting(h.now, r.created, sc.Offset, h.Settings)
-	delay, _ := r.senders.slowest(r.group.Tenant, h.Settings, h.now)
+	reconnecting := h.MaxWait > 0 && r.senders.Reconnecting(h.now, r.created, sc.Offset, h.Settings)
+	delay, _ := r.senders.Slowest(r.group.Tenant, h.Settings, h.now)
 	h.waiting = reconnecting || delay > 0
 	if !reconnecting {
 		if sc.Offset == 0 && delay <= h.QueryOffset+h.Tolerance() { // The group does not want to wait for samples in transit.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"herringbone/internal/seed"
+	"herringbone/rules/senders"
 	"herringbone/rules/spec"
 )
 
@@ -129,7 +130,7 @@ func TestRepairRoundIsSavedBetweenSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := simulate(t, 1, "{name: g, interval: 1h, align_evaluation_time_on_interval: true, rules: [{record: 'r:raw', expr: raw}]}")
 		defer s.stop()
-		round := repairRounds("t").After(s.start.Add(65 * time.Minute))
+		round := senders.RepairRounds("t").After(s.start.Add(65 * time.Minute))
 		time.Sleep(time.Until(round.Add(5 * time.Second)))
 		if saved := s.state(s.nodes[0]).Rules[0].Repair.Round; !saved.Equal(round) {
 			t.Errorf("the saved round is %v, want %v", saved, round)

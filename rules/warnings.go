@@ -44,7 +44,7 @@ func (m *Manager) groupWarnings(g *spec.Group) (warnings []string) {
 		warnings = append(warnings, "alerts are not sent, because the tenant's Alertmanager is missing from the configuration")
 	}
 	s := m.settings.Load()
-	if delay, name := m.senders.slowest(g.Tenant, s, time.Now()); delay > g.Schedule(s).Offset+s.Tolerance() {
+	if delay, name := m.senders.Slowest(g.Tenant, s, time.Now()); delay > g.Schedule(s).Offset+s.Tolerance() {
 		warnings = append(warnings, fmt.Sprintf("evaluation is delayed by sender %s, which is %v behind", cmp.Or(name, "(unknown to this node since it started)"), delay.Round(time.Second)))
 	}
 	return warnings

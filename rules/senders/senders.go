@@ -1,4 +1,4 @@
-package rules
+package senders
 
 import (
 	"log/slog"
@@ -190,15 +190,18 @@ func (t *tenantSenders) get(id uint64) *sender {
 	return t.byID[id]
 }
 
-// senders tracks up to what time the samples of each tenant with rules have arrived. It is safe for concurrent use.
-type senders struct {
+// Tracker tracks up to what time the samples of each tenant with rules have arrived. It is safe for concurrent use.
+type Tracker struct {
 	log     *slog.Logger
 	tenants sync.Map     // series.Tenant to *tenantSenders.
-	ticked  atomic.Int64 // When the node was last known to be available, in Unix milliseconds.
+	Ticked  atomic.Int64 // When the node was last known to be available, in Unix milliseconds.
 	resumed atomic.Int64 // When its last outage ended.
 }
 
-func (s *senders) with(t series.Tenant, f func(*tenantSenders)) {
+// New returns a Tracker without tenants.
+func New(log *slog.Logger) *Tracker { return &Tracker{log: log} }
+
+func (s *Tracker) with(t series.Tenant, f func(*tenantSenders)) {
 	if found, ok := s.tenants.Load(t); ok {
 		ts := found.(*tenantSenders)
 		ts.mu.Lock()
@@ -207,25 +210,29 @@ func (s *senders) with(t series.Tenant, f func(*tenantSenders)) {
 	}
 }
 
-func (s *senders) each(f func(series.Tenant, *tenantSenders)) {
+func (s *Tracker) each(f func(series.Tenant, *tenantSenders)) {
 	for key := range s.tenants.Range {
 		t := key.(series.Tenant)
 		s.with(t, func(ts *tenantSenders) { f(t, ts) })
 	}
 }
 
-func (s *senders) add(t series.Tenant) {
+// Add starts to track a tenant.
+func (s *Tracker) Add(t series.Tenant) {
 	s.tenants.LoadOrStore(t, &tenantSenders{byID: map[uint64]*sender{}, late: lateSamples{}})
 }
 
-// track restricts tracking to the tenants of these groups.
-func (s *senders) track(groups []*spec.Group) {
+// Forget drops what is known about a tenant, and stops tracking it.
+func (s *Tracker) Forget(t series.Tenant) { s.tenants.Delete(t) }
+
+// Track restricts tracking to the tenants of these groups.
+func (s *Tracker) Track(groups []*spec.Group) {
 	wanted := map[series.Tenant]bool{}
 	for _, g := range groups {
 		wanted[g.Tenant] = true
 	}
 	for t := range wanted {
-		s.add(t)
+		s.Add(t)
 	}
 	for t := range s.tenants.Range {
 		if !wanted[t.(series.Tenant)] {
@@ -301,42 +308,36 @@ func deliveries(b *series.Batch, senderLabels []string, repairFrom int64) map[ui
 	return found
 }
 
-// Observe notes the samples that a write has stored. It does not retain the batch.
-func (m *Manager) Observe(t series.Tenant, b *series.Batch) {
-	set := m.settings.Load()
-	// A replica that has started without the database does not know which tenants have rules. Unless it reports them all, those
-	// that write to it would seem silent to its peers.
-	if m.opts.Cluster && !m.view.Load().complete {
-		m.senders.add(t)
-	}
-	if _, tracked := m.senders.tenants.Load(t); !tracked || b.Origin != series.OriginLive {
+// Observe notes the samples that a write has stored. Other nodes hear of them within reportTerm. It does not retain the batch.
+func (s *Tracker) Observe(t series.Tenant, b *series.Batch, set *spec.Settings, reportTerm time.Duration) {
+	if _, tracked := s.tenants.Load(t); !tracked || b.Origin != series.OriginLive {
 		return
 	}
 	now := time.Now().UnixMilli()
 	// Samples from just before the limit count too, so that a repair knows when it leaves out a part of a backlog.
-	repairFrom := now - (set.MaxCatchUp + repairEvery).Milliseconds()
+	repairFrom := now - (set.MaxCatchUp + RepairEvery).Milliseconds()
 	found := deliveries(b, set.SenderLabels, repairFrom)
-	m.senders.with(t, func(ts *tenantSenders) {
+	s.with(t, func(ts *tenantSenders) {
 		for id, d := range found {
 			if d.oldest != 0 && d.oldest < now-set.AllowedLag().Milliseconds() {
-				ts.late.add(t, d.oldest, time.UnixMilli(now))
+				ts.late.add(t, d.oldest, time.UnixMilli(now), reportTerm)
 			}
-			s := ts.get(id)
-			if s.receive(min(d.newest, now), min(d.ended, now), now, set); s.name == "" {
+			one := ts.get(id)
+			if one.receive(min(d.newest, now), min(d.ended, now), now, set); one.name == "" {
 				name := labels.NewBuilder(labels.EmptyLabels())
 				for _, l := range set.SenderLabels {
 					v, _, _ := series.FindLabel(d.key, l)
 					name.Set(l, string(v[:min(len(v), spec.MaxNameBytes)]))
 				}
-				s.name = name.Labels().String()
+				one.name = name.Labels().String()
 			}
 		}
 	})
 }
 
-// tick is called every second while the node is available. It applies the transitions that depend on time.
-func (s *senders) tick(set *spec.Settings) {
-	now, previous := time.Now().UnixMilli(), s.ticked.Load()
+// Tick is called every second while the node is available. It applies the transitions that depend on time.
+func (s *Tracker) Tick(set *spec.Settings) {
+	now, previous := time.Now().UnixMilli(), s.Ticked.Load()
 	var outage int64
 	if now-previous > set.MinOutage().Milliseconds() {
 		outage = now - previous
@@ -362,28 +363,28 @@ func (s *senders) tick(set *spec.Settings) {
 			}
 		}
 	})
-	s.ticked.Store(now)
+	s.Ticked.Store(now)
 }
 
-// reconnecting reports whether an outage of the node has ended so recently that a backlog may not have shown itself yet.
+// Reconnecting reports whether an outage of the node has ended so recently that a backlog may not have shown itself yet.
 // That does not concern a group that was created afterwards, and delays no group by more than its query offset.
-func (s *senders) reconnecting(at, created time.Time, offset time.Duration, set *spec.Settings) bool {
+func (s *Tracker) Reconnecting(at, created time.Time, offset time.Duration, set *spec.Settings) bool {
 	now := at.UnixMilli()
-	if now-s.ticked.Load() > set.MinOutage().Milliseconds() { // The next tick will find an outage.
+	if now-s.Ticked.Load() > set.MinOutage().Milliseconds() { // The next tick will find an outage.
 		return true
 	}
 	resumed := s.resumed.Load()
 	return created.UnixMilli() < resumed && now < resumed+min(set.RetryWindow(), offset).Milliseconds()
 }
 
-// oldestLate returns the timestamp of the tenant's oldest late sample for the repair rounds in (after, until], or 0.
-func (s *senders) oldestLate(t series.Tenant, after, until time.Time) (timestamp int64) {
+// OldestLate returns the timestamp of the tenant's oldest late sample for the repair rounds in (after, until], or 0.
+func (s *Tracker) OldestLate(t series.Tenant, after, until time.Time) (timestamp int64) {
 	s.with(t, func(ts *tenantSenders) { timestamp = ts.late.oldest(after, until) })
 	return timestamp
 }
 
-// slowest returns how far the slowest awaited sender of a tenant is behind, and its labels if this node knows them.
-func (s *senders) slowest(t series.Tenant, set *spec.Settings, at time.Time) (delay time.Duration, name string) {
+// Slowest returns how far the slowest awaited sender of a tenant is behind, and its labels if this node knows them.
+func (s *Tracker) Slowest(t series.Tenant, set *spec.Settings, at time.Time) (delay time.Duration, name string) {
 	now, oldest := at.UnixMilli(), int64(math.MaxInt64)
 	s.with(t, func(ts *tenantSenders) {
 		for _, one := range ts.byID {
@@ -398,7 +399,14 @@ func (s *senders) slowest(t series.Tenant, set *spec.Settings, at time.Time) (de
 	return at.Sub(time.UnixMilli(oldest)), name
 }
 
-func (s *senders) report() (map[series.Tenant]map[uint64]senderReport, map[series.Tenant]lateSamples) {
+// Summary is the part of a node's report that is about senders. storage/catalog/FORMAT.md describes the JSON.
+type Summary struct {
+	Senders map[series.Tenant]map[uint64]senderReport `json:"senders"`
+	Late    map[series.Tenant]lateSamples             `json:"late,omitempty"`
+}
+
+// Report returns what other nodes need to know.
+func (s *Tracker) Report() Summary {
 	all, late := map[series.Tenant]map[uint64]senderReport{}, map[series.Tenant]lateSamples{}
 	s.each(func(t series.Tenant, ts *tenantSenders) {
 		all[t] = make(map[uint64]senderReport, len(ts.byID))
@@ -409,12 +417,12 @@ func (s *senders) report() (map[series.Tenant]map[uint64]senderReport, map[serie
 			late[t] = maps.Clone(ts.late)
 		}
 	})
-	return all, late
+	return Summary{all, late}
 }
 
-// merge adds what other nodes have received, or this node before a restart.
-func (s *senders) merge(reports []*report, set *spec.Settings) {
-	expired := s.ticked.Load() - set.MaxWait.Milliseconds()
+// Merge adds what other nodes have received, or this node before a restart.
+func (s *Tracker) Merge(reports []Summary, set *spec.Settings) {
+	expired := s.Ticked.Load() - set.MaxWait.Milliseconds()
 	s.each(func(t series.Tenant, ts *tenantSenders) {
 		for _, one := range ts.byID {
 			one.peerBacklog = 0
