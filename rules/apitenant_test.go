@@ -15,7 +15,7 @@ func TestAPINamesTheTenant(t *testing.T) {
 	for _, multiTenant := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, "a a a a a a")
-			w.prepare = func(m *Manager) { m.opts.MultiTenant = func() bool { return multiTenant } }
+			w.prepare = func(o *Options) { o.MultiTenant = func() bool { return multiTenant } }
 			m, kill := w.run("name: g\nrules:\n- {alert: Immediate, expr: input}\n")
 			defer kill()
 			time.Sleep(2 * time.Minute)

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/prometheus/prometheus/promql"
@@ -15,28 +14,14 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/rules/spec"
-	"herringbone/storage/aggregate"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
 )
 
-// BackfillPath is the endpoint that computes part of the history of a recording rule.
-const BackfillPath = "/api/v1/rules/backfill"
-
-// MaxBackfillSteps is the maximum number of evaluations per backfill request.
-const MaxBackfillSteps = 1000
-
-// Backfilled is the response to a backfill request.
-type Backfilled struct {
-	Next     int64    `json:"next"`    // The start of the next request, in milliseconds. After end if the range is complete.
-	Samples  int      `json:"samples"` // Stored by this request, including staleness markers.
-	Warnings []string `json:"warnings,omitempty"`
-}
-
 // VisitInBackfillOrder calls visit once for each recording rule, after the rules that it reads, unless they form a cycle.
 // A cycle within a group keeps the order of the group.
 func VisitInBackfillOrder(groups []*spec.Group, visit func(g *spec.Group, index int)) {
-	v, seen := &view{groups: groups}, map[*spec.RuleDefinition]bool{}
+	v, seen := newGraph(groups, nil), map[*spec.RuleDefinition]bool{}
 	var walk func(*spec.Group, int)
 	walk = func(g *spec.Group, i int) {
 		d := &g.ParsedRules[i]
@@ -65,7 +50,8 @@ func VisitInBackfillOrder(groups []*spec.Group, visit func(g *spec.Group, index 
 
 // backfill computes consecutive evaluations of one recording rule.
 type backfill struct {
-	*Manager
+	env   *Env
+	host  Host
 	group *spec.Group
 	rule  *rule
 	out   *output
@@ -75,68 +61,12 @@ type backfill struct {
 	evaluated, stored int // Steps.
 }
 
-// serveBackfill evaluates a rule at the first timestamps between start and end at which its group would have written
-// samples. Repeating a request is harmless.
-func (m *Manager) serveBackfill(w http.ResponseWriter, r *http.Request, t series.Tenant) error {
-	if m.opts.Sink == nil {
-		return series.Errorf(series.ErrNotReady, "this node does not have the ingest role")
-	}
-	params, n := r.URL.Query(), map[string]int64{}
-	for name, most := range map[string]int64{"rule": maxGroupBytes, "steps": MaxBackfillSteps, "start": time.Now().UnixMilli(), "end": time.Now().Add(time.Hour).UnixMilli()} {
-		var err error
-		if n[name], err = strconv.ParseInt(params.Get(name), 10, 64); err != nil || n[name] < 0 || n[name] > most {
-			return series.Errorf(series.ErrInvalid, "invalid parameter %q: must be an integer between 0 and %d", name, most)
-		}
-	}
-	g, err := m.readGroup(w, r, t, params.Get("file"))
-	if err != nil {
-		return err
-	}
-	if n["rule"] >= int64(len(g.ParsedRules)) || g.ParsedRules[n["rule"]].Record == "" {
-		return series.Errorf(series.ErrInvalid, "invalid parameter \"rule\": must be the index of a recording rule in the group")
-	}
-	groups, err := m.groupsOf(r.Context(), t)
-	if err != nil {
-		return err
-	}
-	g = identify(g.WithDeletion(m.opts.Deletions()[t]), groups, g.ParsedRules[n["rule"]].Key)
-	b := &backfill{Manager: m, group: g, rule: newRule(&g.ParsedRules[n["rule"]]), out: newOutput(), end: time.UnixMilli(n["end"])}
-	sc := g.Schedule(m.settings.Load())
-	// A year is added and subtracted so that the arithmetic also holds in the first interval after 1970.
-	shift := (365*24*time.Hour/sc.Interval + 1) * sc.Interval
-	first := sc.After(time.UnixMilli(n["start"]).Add(sc.Offset).Add(shift - 1)).Add(-shift).Add(-sc.Offset).Truncate(time.Millisecond)
-	if end := time.UnixMilli(n["end"]); !first.After(end) {
-		steps := min(max(n["steps"], 1), int64(end.Sub(first)/sc.Interval)+1)
-		err := b.run(aggregate.WithBackfill(r.Context(), sc.Interval), first, int(steps), sc.Interval)
-		if partial := b.stored > 0 && temporary(err); err != nil && !partial {
-			return err
-		}
-	}
-	return respond(w, http.StatusOK, Backfilled{Next: first.UnixMilli() + int64(b.stored)*sc.Interval.Milliseconds(), Samples: b.total, Warnings: b.rule.warnings})
-}
-
-// identify returns a group with the timestamps of the running group that has the same name and rule, even if the path of its file
-// is spelled differently. Otherwise, backfilled and evaluated samples would be interleaved.
-func identify(g *spec.Group, running []*spec.Group, key string) *spec.Group {
-	i := slices.IndexFunc(running, func(o *spec.Group) bool { return o.Name == g.Name && o.Namespace == g.Namespace })
-	if i < 0 {
-		i = slices.IndexFunc(running, func(o *spec.Group) bool {
-			return o.Name == g.Name && slices.ContainsFunc(o.ParsedRules, func(d spec.RuleDefinition) bool { return d.Key == key })
-		})
-	}
-	own := *g
-	if own.FromFile = true; i >= 0 {
-		own.FromFile, own.Namespace = running[i].FromFile, running[i].Namespace
-	}
-	return &own
-}
-
 // run also evaluates the step before first, to find the series that end at first.
 func (b *backfill) run(ctx context.Context, first time.Time, steps int, step time.Duration) error {
 	before := first.Add(-step)
 	record := func(i int, v promql.Vector) error {
 		at := before.Add(time.Duration(i) * step)
-		samples, err := b.rule.eval(ctx, &evaluation{Settings: b.settings.Load(), slot: at, limit: b.group.Limit, query: constant(v)})
+		samples, err := b.rule.eval(ctx, &evaluation{Settings: b.host.Settings(), slot: at, limit: b.group.Limit, query: constant(v)})
 		switch {
 		case err != nil && i > 0:
 			return series.Errorf(series.ErrInvalid, "evaluation at %s: %w", at.UTC().Format(time.RFC3339), err)
@@ -160,7 +90,7 @@ func (b *backfill) run(ctx context.Context, first time.Time, steps int, step tim
 				return err
 			}
 		}
-		v, err := b.instantQuery(b.group, b.rule)(ctx, b.rule.Text, before.Add(time.Duration(i)*step))
+		v, err := b.env.instantQuery(b.host, b.group, b.rule)(ctx, b.rule.Text, before.Add(time.Duration(i)*step))
 		if err != nil {
 			return queryError(err)
 		}
@@ -180,7 +110,7 @@ func (b *backfill) needsInstantQueries() bool {
 // queryRange calls record for each step of a range query, while the query's memory is still reserved.
 func (b *backfill) queryRange(ctx context.Context, start time.Time, steps int, step time.Duration, record func(int, promql.Vector) error) error {
 	var failed error
-	err := b.opts.Engine()(b.group.AsSource(ctx), b.group.Tenant, b.rule.Text, start, start.Add(time.Duration(steps)*step), step, func(v parser.Value, warnings annotations.Annotations) error {
+	err := b.env.Engine()(b.group.AsSource(ctx), b.group.Tenant, b.rule.Text, start, start.Add(time.Duration(steps)*step), step, func(v parser.Value, warnings annotations.Annotations) error {
 		b.rule.noteWarnings(warnings)
 		matrix, ok := v.(promql.Matrix)
 		if !ok {
@@ -222,7 +152,7 @@ func (b *backfill) write(ctx context.Context) error {
 		if err := b.checkNotHidden(ctx, &out.batch); err != nil {
 			return err
 		}
-		written, err := b.store(ctx, b.opts.Sink, b.group, &out.batch)
+		written, err := store(ctx, b.host, b.env.Sink, b.group, &out.batch)
 		if err == nil {
 			_, err = rejections(&written)
 		}

@@ -19,12 +19,12 @@ import (
 
 // checkNotHidden returns an error if an aggregate would hide a sample of batch.
 func (b *backfill) checkNotHidden(ctx context.Context, batch *series.Batch) error {
-	if b.opts.Aggregates == nil {
+	if b.env.Aggregates == nil {
 		return nil
 	}
 	times, q := timesBySeries(batch)
 	q.Matchers = b.outputMatchers()
-	resolutions, err := aggregate.DroppedResolutions(ctx, b.opts.Aggregates, b.group.Tenant, q)
+	resolutions, err := aggregate.DroppedResolutions(ctx, b.env.Aggregates, b.group.Tenant, q)
 	if err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (b *backfill) outputMatchers() []*labels.Matcher {
 // eachDropped calls visit with the aggregates of each series around the range of q, if their raw samples were dropped.
 func (b *backfill) eachDropped(ctx context.Context, q series.Query, resolution int64, visit func(labels.Labels, *aggregate.Buckets)) error {
 	dropped := aggregate.DroppedQuery{Query: q, Resolution: resolution}
-	return aggregate.EachDropped(ctx, b.opts.Aggregates, b.group.Tenant, dropped, func(ls labels.Labels, a *aggregate.Buckets) error {
+	return aggregate.EachDropped(ctx, b.env.Aggregates, b.group.Tenant, dropped, func(ls labels.Labels, a *aggregate.Buckets) error {
 		visit(ls, a)
 		return nil
 	})

@@ -36,7 +36,7 @@ func TestBackfillRejectsHiddenOutput(t *testing.T) {
 		source := &querytest.Downsampled{Memory: stored, Share: 10, Known: []aggregate.Resolution{{Millis: querytest.Hour, SamplesDropped: tt.dropped}}}
 		g := settingsWith(t, oneRule).Files[0]
 		g.Tenant = series.DefaultTenant
-		b := &backfill{Manager: &Manager{opts: Options{Aggregates: source}}, group: g, rule: newRule(&g.ParsedRules[0]), out: newOutput(), end: time.Unix(60, 0)}
+		b := &backfill{env: &Env{Aggregates: source}, group: g, rule: newRule(&g.ParsedRules[0]), out: newOutput(), end: time.Unix(60, 0)}
 		b.out.append(tt.series, tt.at, &promql.Sample{F: 1})
 		err := b.checkNotHidden(context.Background(), &b.out.batch)
 		if !tt.hidden {

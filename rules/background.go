@@ -7,6 +7,9 @@ import (
 	"herringbone/rules/senders"
 )
 
+// recheckEvery is how often a lane looks whether the rules and samples that it waits for are ready.
+const recheckEvery = time.Second
+
 // runBackground runs the two lanes of low priority. A group is repaired only while none of its gaps can be filled.
 func (r *runner) runBackground(ctx context.Context) {
 	catchUp, repair := r.catchUpLane(), r.repairLane()
@@ -36,7 +39,7 @@ func (r *runner) prepareBackground(ctx context.Context) (pause time.Duration) {
 		r.updateRepair(st, h, rounds.AtOrBefore(h.now))
 		changed = changed || st.repair != before
 		if st.repair.active() {
-			pause = min(pause, pollEvery)
+			pause = min(pause, recheckEvery)
 		}
 	}
 	r.state.Unlock()
@@ -48,7 +51,7 @@ func (r *runner) prepareBackground(ctx context.Context) (pause time.Duration) {
 
 // liveIsQueued reports whether live evaluations of the tenant are waiting for their turn.
 func (r *runner) liveIsQueued() bool {
-	queued, _ := r.liveCapacity.slots.Waiting(r.group.Tenant)
+	queued, _ := r.env.LiveCapacity.slots.Waiting(r.group.Tenant)
 	return queued > 0
 }
 

@@ -25,7 +25,7 @@ import (
 // could otherwise never continue: the live lane would wait for the gap to be filled, and this lane for the live lane.
 
 func (r *runner) catchUpLane() *lane {
-	return &lane{capacity: r.backgroundCapacity, due: r.dueCatchUp, plan: r.planCatchUp, eval: evalCatchUp, settle: r.settleCatchUp}
+	return &lane{capacity: r.env.BackgroundCapacity, due: r.dueCatchUp, plan: r.planCatchUp, eval: evalCatchUp, settle: r.settleCatchUp}
 }
 
 // catchUpEnd returns the last slot that the catch-up lane may evaluate for a rule.

@@ -31,14 +31,6 @@ func (m *Manager) checkTenant(ctx context.Context, g *spec.Group) error {
 	return series.Errorf(series.ErrInvalid, "tenant %s has been deleted", g.Tenant)
 }
 
-// store writes the results of a group.
-func (m *Manager) store(ctx context.Context, sink series.Sink, g *spec.Group, b *series.Batch) (series.Written, error) {
-	if err := m.checkTenant(ctx, g); err != nil {
-		return series.Written{}, err
-	}
-	return sink.Append(ctx, g.Tenant, b)
-}
-
 // DeleteTenant stops a tenant's evaluations on this node, and deletes its stored groups and all of its alert state.
 // Options.Deletions must have the tenant as series.Deleting.
 func (m *Manager) DeleteTenant(ctx context.Context, t series.Tenant) error {

@@ -13,7 +13,6 @@ import (
 	promnotifier "github.com/prometheus/prometheus/notifier"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
-	promrules "github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/storage/series"
@@ -41,19 +40,15 @@ func missTenantDeletion(t *testing.T, next string, at time.Duration) {
 		return use(promql.Vector{{Metric: labels.FromStrings("id", owner.Load().(string)), T: at.UnixMilli(), F: 1}}, nil)
 	}
 	var sent []string
-	w.prepare = func(m *Manager) {
-		m.senderFor = func(string) promrules.Sender {
-			return senderFunc(func(alerts ...*promnotifier.Alert) {
-				_ = w.locked(func() {
-					for _, a := range alerts {
-						if w.known != nil {
-							sent = append(sent, a.Labels.String())
-						}
-					}
-				})
-			})
-		}
-	}
+	w.sender = senderFunc(func(alerts ...*promnotifier.Alert) {
+		_ = w.locked(func() {
+			for _, a := range alerts {
+				if w.known != nil {
+					sent = append(sent, a.Labels.String())
+				}
+			}
+		})
+	})
 	m, kill := w.run(mixedGroup)
 	time.Sleep(at)
 	synctest.Wait()

@@ -1,7 +1,6 @@
 package rules
 
 import (
-	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -13,51 +12,23 @@ import (
 
 // groupMetrics have a series for each group that this node evaluates.
 type groupMetrics struct {
-	groupEvaluations, groupFailures, groupMissed                *prometheus.CounterVec
 	failing, lastDuration, late, history, senderDelay, unrouted *prometheus.GaugeVec
 }
 
 func newGroupMetrics(f instrument.Factory) *groupMetrics {
 	return &groupMetrics{
-		groupEvaluations: f.CounterVec("group_rule_evaluations_total", "Total number of rule evaluations, by group.", "tenant", "file", "group"),
-		groupFailures:    f.CounterVec("group_rule_failures_total", "Total number of rule evaluations that failed, by group.", "tenant", "file", "group"),
-		groupMissed:      f.CounterVec("group_iterations_missed_total", "Total number of evaluations of a group that were skipped and will not run later, or that a stuck rule has missed.", "tenant", "file", "group"),
-		failing:          f.GaugeVec("group_failing_rules", "Number of rules in a group whose latest evaluation failed.", "tenant", "file", "group"),
-		lastDuration:     f.GaugeVec("group_last_duration_seconds", "Total duration of the latest evaluations of a group's rules.", "tenant", "file", "group"),
-		late:             f.GaugeVec("group_overdue_seconds", "How long the next evaluation of a group's most delayed rule is overdue.", "tenant", "file", "group"),
-		history:          f.GaugeVec("group_history_lag_seconds", "Age of the oldest evaluation of a group that still has to be filled in.", "tenant", "file", "group"),
-		senderDelay:      f.GaugeVec("group_sender_lag_seconds", "While a group waits after an outage, how far the slowest sender is behind the time that it would query. Otherwise 0.", "tenant", "file", "group"),
-		unrouted:         f.GaugeVec("group_rules_without_alertmanager", "Number of alerting rules in a group whose tenant has no Alertmanager.", "tenant", "file", "group"),
+		failing:      f.GaugeVec("group_failing_rules", "Number of rules in a group whose latest evaluation failed.", "tenant", "file", "group"),
+		lastDuration: f.GaugeVec("group_last_duration_seconds", "Total duration of the latest evaluations of a group's rules.", "tenant", "file", "group"),
+		late:         f.GaugeVec("group_overdue_seconds", "How long the next evaluation of a group's most delayed rule is overdue.", "tenant", "file", "group"),
+		history:      f.GaugeVec("group_history_lag_seconds", "Age of the oldest evaluation of a group that still has to be filled in.", "tenant", "file", "group"),
+		senderDelay:  f.GaugeVec("group_sender_lag_seconds", "While a group waits after an outage, how far the slowest sender is behind the time that it would query. Otherwise 0.", "tenant", "file", "group"),
+		unrouted:     f.GaugeVec("group_rules_without_alertmanager", "Number of alerting rules in a group whose tenant has no Alertmanager.", "tenant", "file", "group"),
 	}
 }
 
-// counterPair counts for the node and for one group.
-type counterPair [2]prometheus.Counter
-
-func (p counterPair) add(n float64) {
-	p[0].Add(n)
-	p[1].Add(n)
-}
-
-type groupCounters struct{ evaluations, failures, missed counterPair }
-
-func metricLabels(g *spec.Group) []string {
-	return []string{string(g.Tenant), strings.ToValidUTF8(g.Namespace, "?"), strings.ToValidUTF8(g.Name, "?")}
-}
-
-func (m *metrics) of(g *spec.Group) groupCounters {
-	ls := metricLabels(g)
-	return groupCounters{
-		evaluations: counterPair{m.evaluations, m.groupEvaluations.WithLabelValues(ls...)},
-		failures:    counterPair{m.failures, m.groupFailures.WithLabelValues(ls...)},
-		missed:      counterPair{m.missed, m.groupMissed.WithLabelValues(ls...)},
-	}
-}
-
-func (m *groupMetrics) forget(g *spec.Group) {
-	for _, v := range []interface{ DeleteLabelValues(...string) bool }{
-		m.groupEvaluations, m.groupFailures, m.groupMissed, m.failing, m.lastDuration, m.late, m.history, m.senderDelay, m.unrouted,
-	} {
+func (m *metrics) forget(g *spec.Group) {
+	m.runners.forget(g)
+	for _, v := range []*prometheus.GaugeVec{m.failing, m.lastDuration, m.late, m.history, m.senderDelay, m.unrouted} {
 		v.DeleteLabelValues(metricLabels(g)...)
 	}
 }
@@ -70,7 +41,7 @@ func (m *Manager) measure() {
 		if _, found := delays[t]; !found {
 			delays[t], _ = m.senders.Slowest(t, m.settings.Load(), now)
 		}
-		routed := m.senderFor(m.opts.Limits(t).Alertmanager) != nil
+		routed := m.env.SenderFor(m.opts.Limits(t).Alertmanager) != nil
 		var failing, unrouted float64
 		var duration, late, history time.Duration
 		r.state.Lock()

@@ -79,7 +79,7 @@ func TestSlowTemplatesYieldAndTimeOut(t *testing.T) {
 		time.Sleep(3 * time.Minute)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*turnLength)
 		defer cancel()
-		if err := m.liveCapacity.slots.Acquire(ctx, "other", 1); err != nil {
+		if err := m.env.LiveCapacity.slots.Acquire(ctx, "other", 1); err != nil {
 			t.Errorf("another tenant did not get a turn: %v", err)
 		}
 		g := m.settings.Load().Files[0]

@@ -37,6 +37,7 @@ type capacity struct {
 	slots, slow *work.FairSemaphore[series.Tenant]
 }
 
+// newCapacity allows n evaluations at the same time.
 func newCapacity(n int) capacity {
 	return capacity{work.NewFairSemaphore[series.Tenant](int64(max(n, 1)), nil), work.NewFairSemaphore[series.Tenant](int64(max(n/2, 1)), nil)}
 }
@@ -163,11 +164,11 @@ func (r *runner) evaluate(ctx context.Context, l *lane, t *task) {
 		rule.duration, t.evaluated = time.Since(rule.started), rule.err == nil
 	}()
 	e := &evaluation{
-		Settings: r.settings.Load(), slot: t.slot, offset: r.schedule.Offset, limit: r.group.Limit, tenant: tenant,
-		maxAlerts: r.opts.Limits(tenant).AlertsPerRule, query: r.instantQuery(r.group, rule), yield: func() { t.turn.yield(ctx) },
+		Settings: r.host.Settings(), slot: t.slot, offset: r.schedule.Offset, limit: r.group.Limit, tenant: tenant,
+		maxAlerts: r.env.Limits(tenant).AlertsPerRule, query: r.env.instantQuery(r.host, r.group, rule), yield: func() { t.turn.yield(ctx) },
 	}
 	if !r.group.FromFile {
-		e.memory = r.memory
+		e.memory = r.env.Memory
 	}
 	t.samples, rule.err = l.eval(ctx, t, e)
 }
@@ -209,7 +210,7 @@ func (r *runner) flush(ctx context.Context, l *lane, b *batch) {
 	var err error
 	if len(b.batch.Entries) > 0 {
 		writing, cancel := context.WithTimeout(ctx, writeTimeout)
-		written, err = r.store(writing, r.opts.Sink, r.group, &b.batch)
+		written, err = store(writing, r.host, r.env.Sink, r.group, &b.batch)
 		cancel()
 	}
 	b.settle(&written, classifyWrite(err))

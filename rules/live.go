@@ -19,7 +19,7 @@ const onSchedule = 10 * time.Second
 // runLive keeps every rule at the present. It is the only lane that changes alerts or sends notifications.
 func (r *runner) runLive(ctx context.Context) {
 	sc := r.schedule
-	l := &lane{capacity: r.liveCapacity, due: r.dueLive, plan: r.planLive, eval: r.evalLive, settle: r.settleLive}
+	l := &lane{capacity: r.env.LiveCapacity, due: r.dueLive, plan: r.planLive, eval: r.evalLive, settle: r.settleLive}
 	for ctx.Err() == nil {
 		slot := sc.AtOrBefore(time.Now())
 		worked := r.pass(ctx, l)
@@ -32,7 +32,7 @@ func (r *runner) runLive(ctx context.Context) {
 		wait := min(time.Until(sc.After(slot)), time.Minute) // The clock may change.
 		r.state.Lock()
 		if slices.ContainsFunc(r.rules, func(st *ruleState) bool { return st.Filled.Before(slot) || st.withheld }) {
-			wait = min(wait, sc.Interval/10, pollEvery)
+			wait = min(wait, sc.Interval/10, recheckEvery)
 			wake(r.wakeBackground)
 		}
 		r.state.Unlock()
@@ -219,16 +219,14 @@ func (r *runner) sendEnded(ctx context.Context) {
 	}
 
 	r.publish(ctx)
-	saving, cancel := cancelWhen(ctx, r.withoutDatabase, catalogTimeout)
-	defer cancel()
-	_ = r.checkpoints.save(saving) // Manager.Run retries, and reports errors.
+	r.host.Save(ctx)
 
 	r.state.Lock()
 	defer r.state.Unlock()
 	for _, st := range r.rules {
 		sentMeanwhile := !slices.Equal(st.ended, waiting[st]) // By a later evaluation.
 		if !sentMeanwhile && ctx.Err() == nil {
-			r.notify(r.settings.Load(), st.RuleDefinition, st.ended)
+			r.notify(r.host.Settings(), st.RuleDefinition, st.ended)
 			st.ended = nil
 		}
 	}

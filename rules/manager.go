@@ -12,10 +12,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/config"
-	"github.com/prometheus/prometheus/promql"
-	"github.com/prometheus/prometheus/promql/parser"
-	promrules "github.com/prometheus/prometheus/rules"
-	"github.com/prometheus/prometheus/util/annotations"
 	"golang.org/x/sync/semaphore"
 
 	"herringbone/internal/work"
@@ -42,10 +38,6 @@ type Catalog interface {
 	Descriptions(ctx context.Context, prefix string, ago time.Duration) ([]catalog.Description, error)
 	Report(ctx context.Context, name, node, text string, term time.Duration) error
 }
-
-// QueryFunc evaluates PromQL for one tenant, as an instant query if step is 0. The result is complete, and is only valid
-// until use returns.
-type QueryFunc func(ctx context.Context, t series.Tenant, expr string, start, end time.Time, step time.Duration, use func(parser.Value, annotations.Annotations) error) error
 
 // Options connect a Manager to the rest of the node.
 type Options struct {
@@ -81,15 +73,14 @@ type Options struct {
 // Manager knows all rule groups, and evaluates those that are assigned to this node. It is safe for concurrent use.
 type Manager struct {
 	opts        Options
+	env         *Env
 	settings    atomic.Pointer[spec.Settings]
 	view        atomic.Pointer[view]
 	parsed      sync.Map // A cache, from catalog.RuleGroup to *Group, for rows that are newer than view. refresh clears it.
 	metrics     *metrics
 	notifier    *notify.Notifier
 	checkpoints *checkpoints
-	senderFor   func(name string) promrules.Sender
 	parsing     *work.FairSemaphore[series.Tenant] // See Manager.parse.
-	memory      *stateMemory
 	senders     *senders.Tracker
 	deleteTimes deleteTimes
 	reports     reportTable
@@ -99,8 +90,6 @@ type Manager struct {
 	fencedAt    atomic.Pointer[time.Time] // nil unless the node is fenced. See checkFence.
 	pausedAt    atomic.Pointer[time.Time] // When it stopped evaluating, or nil. See handoverOverdue.
 	slotsStale  atomic.Bool               // The catalog lacks the latest slot of a group.
-
-	liveCapacity, backgroundCapacity capacity
 
 	checking   *semaphore.Weighted // Held while Options.Available runs.
 	refreshing *semaphore.Weighted // Held while view is replaced.
@@ -126,28 +115,28 @@ type view struct {
 	storedAt  series.Deletions // When stored was last confirmed.
 	groups    []*spec.Group    // Sorted by namespace. Groups in files keep their order.
 	byID      map[string]*spec.Group
+	graph     *graph
 	remote    sync.Map // A cache, from group ID to *remoteProgress.
-	inputs    sync.Map // A cache, from *ruleDefinition to []input.
-
-	indexWriters sync.Once
-	writers      map[series.Tenant]map[string][]input // See writersIn.
 }
 
 // New returns a Manager that does nothing until Run is called.
 func New(o Options, s spec.Settings) (*Manager, error) {
 	m := &Manager{
 		opts: o, runners: map[string]*runner{}, suspended: map[string]*runner{}, notifier: notify.New(o.Registerer, o.Logger),
-		liveCapacity: newCapacity(o.MaxConcurrency), backgroundCapacity: newCapacity(o.MaxConcurrency / 4),
 		parsing: work.NewFairSemaphore(maxParsing, func(series.Tenant) int64 { return 1 }), senders: senders.New(o.Logger),
 		checking: semaphore.NewWeighted(1), refreshing: semaphore.NewWeighted(1), reporting: semaphore.NewWeighted(1),
 		reports: reportTable{direct: map[string]directReport{}}, copies: map[string]*stateCopy{}, peerSlots: map[string]time.Time{},
-		memory:      &stateMemory{limit: maxStateBytes, used: map[allowance]int64{}},
 		deleteTimes: deleteTimes{catalog: o.Catalog, latest: map[series.Tenant]observedDelete{}},
 	}
 	m.checkpoints = &checkpoints{catalog: o.Catalog, checkTenant: m.checkTenant, saving: semaphore.NewWeighted(1), unsaved: map[string]*unsavedCheckpoint{}}
 	m.view.Store(&view{})
 	m.metrics = newMetrics(m)
-	m.senderFor = m.notifier.Sender
+	m.env = &Env{
+		Engine: o.Engine, Sink: o.Sink, RepairSink: o.RepairSink, Retained: o.Retained, Limits: o.Limits,
+		MultiTenant: o.MultiTenant, Aggregates: o.Aggregates, Logger: o.Logger,
+		LiveCapacity: newCapacity(o.MaxConcurrency), BackgroundCapacity: newCapacity(o.MaxConcurrency / 4),
+		Memory: newStateMemory(maxStateBytes), Senders: m.senders, SenderFor: m.notifier.Sender, Metrics: m.metrics.runners,
+	}
 	return m, m.Configure(s)
 }
 
@@ -213,6 +202,7 @@ func (m *Manager) refresh(ctx context.Context) (*view, error) {
 	slices.SortFunc(stored, func(a, b *spec.Group) int { return cmp.Compare(a.Name, b.Name) })
 	v.groups = ofCurrentTenants(slices.Concat(v.settings.Files, stored), v.deletions)
 	slices.SortStableFunc(v.groups, func(a, b *spec.Group) int { return cmp.Compare(a.Namespace, b.Namespace) })
+	v.graph = newGraph(v.groups, v.settings)
 	v.byID = make(map[string]*spec.Group, len(v.groups))
 	for _, g := range v.groups {
 		v.byID[g.ID] = g
@@ -292,30 +282,4 @@ func (m *Manager) Tenants() (list []series.Tenant) {
 	}
 	slices.Sort(list)
 	return slices.Compact(list)
-}
-
-func (m *Manager) instantQuery(g *spec.Group, r *rule) promrules.QueryFunc {
-	return func(ctx context.Context, expr string, at time.Time) (result promql.Vector, err error) {
-		err = m.opts.Engine()(g.AsSource(ctx), g.Tenant, expr, at, at, 0, func(v parser.Value, warnings annotations.Annotations) error {
-			switch v := v.(type) {
-			case promql.Vector:
-				result = slices.Clone(v)
-				for i := range result {
-					if h := result[i].H; h != nil {
-						result[i].H = h.Copy()
-					}
-				}
-			case promql.Scalar:
-				result = promql.Vector{{T: v.T, F: v.V}}
-			default:
-				return series.Errorf(series.ErrInvalid, "rule result is not a vector or scalar")
-			}
-			r.noteWarnings(warnings)
-			return nil
-		})
-		if err == nil {
-			err = m.checkTenant(ctx, g)
-		}
-		return result, err
-	}
 }

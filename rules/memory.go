@@ -53,6 +53,11 @@ type stateMemory struct {
 	used map[allowance]int64
 }
 
+// newStateMemory limits each allowance to a number of bytes.
+func newStateMemory(limit int64) *stateMemory {
+	return &stateMemory{limit: limit, used: map[allowance]int64{}}
+}
+
 // reserve raises the reservation of a rule to n, if the tenant's limit allows that.
 func (m *stateMemory) reserve(t series.Tenant, r *rule, n int64) error {
 	m.mu.Lock()
@@ -82,7 +87,7 @@ func (m *stateMemory) set(t series.Tenant, r *rule, n int64) {
 // account sets the reservation of a stored group's rule.
 func (r *runner) account(rule *rule, n int64) {
 	if !r.group.FromFile {
-		r.memory.set(r.group.Tenant, rule, n)
+		r.env.Memory.set(r.group.Tenant, rule, n)
 	}
 }
 

@@ -6,16 +6,12 @@ import (
 	"maps"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"herringbone/internal/instrument"
 )
 
 type metrics struct {
-	evaluations, failures, missed prometheus.Counter
-	duration                      prometheus.Histogram
-	repairs                       *prometheus.CounterVec
 	*groupMetrics
+	runners *runnerMetrics
 }
 
 func newMetrics(m *Manager) *metrics {
@@ -29,18 +25,7 @@ func newMetrics(m *Manager) *metrics {
 	f.GaugeFunc("overdue_seconds", "How long the most delayed rule group's next evaluation is overdue, whichever node evaluates it. On its own node, a rule that keeps failing because data is unavailable also counts.", func() float64 {
 		return m.overdue(time.Now()).Seconds()
 	})
-	repairs := f.CounterVec("repairs_total", "Total number of repairs of a recording rule after late samples, by outcome: corrected, partial, skipped or failed.", "outcome")
-	for _, outcome := range []string{repairCorrected, repairPartial, repairSkipped, repairFailed} {
-		repairs.WithLabelValues(outcome)
-	}
-	return &metrics{
-		repairs:      repairs,
-		groupMetrics: newGroupMetrics(f),
-		evaluations:  f.Counter("evaluations_total", "Total number of rule evaluations."),
-		failures:     f.Counter("evaluation_failures_total", "Total number of rule evaluations that failed, or whose samples were not all stored."),
-		missed:       f.Counter("group_evaluations_missed_total", "Total number of rule group evaluations that were skipped and will not run later, or that a stuck rule has missed."),
-		duration:     f.Histogram("group_duration_seconds", "Duration of rule group evaluations.", []float64{.01, .1, 1, 10, 60}),
-	}
+	return &metrics{groupMetrics: newGroupMetrics(f), runners: newRunnerMetrics(f)}
 }
 
 // readSlots notes how far each group has been evaluated, so that overdue also covers groups that no node evaluates.
@@ -103,9 +88,4 @@ func (m *Manager) overdue(now time.Time) (most time.Duration) {
 		most = max(most, now.Sub(last)-g.Schedule(v.settings).Interval)
 	}
 	return most
-}
-
-// stalledFor returns how long a rule has lacked data. Such attempts do not count as evaluations, so the rule is overdue.
-func (s *savedRule) stalledFor(now time.Time) time.Duration {
-	return now.Sub(cmp.Or(s.StalledAt, now))
 }

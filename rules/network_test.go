@@ -56,12 +56,12 @@ type link struct {
 	hasSnapshot atomic.Bool // It has had the database, so it can query without it.
 }
 
-func (s *simulation) connect(m *Manager, node int) {
-	l := &link{Catalog: m.opts.Catalog, s: s, node: node}
-	m.opts.Catalog, m.checkpoints.catalog, m.opts.Peers = l, l, l
-	m.opts.Available, m.opts.CatalogOutage = l.available, l.outage
-	if m.opts.Sink != nil {
-		m.opts.Sink = l
+func (s *simulation) connect(o *Options, node int) {
+	l := &link{Catalog: o.Catalog, s: s, node: node}
+	o.Catalog, o.Peers = l, l
+	o.Available, o.CatalogOutage = l.available, l.outage
+	if o.Sink != nil {
+		o.Sink = l
 	}
 }
 

@@ -213,9 +213,9 @@ func TestAPIDuringDatabaseOutage(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := simulate(t, 3, numberedGroups("{alert: A, expr: incident}"))
 			defer s.stop()
-			s.prepare = func(m *Manager) {
-				m.opts.Node, m.opts.Cluster, m.opts.Sink = "reader", true, nil
-				s.connect(m, 3)
+			s.prepare = func(o *Options) {
+				o.Node, o.Cluster, o.Sink = "reader", true, nil
+				s.connect(o, 3)
 			}
 			reader, stop := s.run(s.groups)
 			defer stop()

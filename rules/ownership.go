@@ -239,7 +239,7 @@ func (a *assignment) takeOver(ctx context.Context, groups []*spec.Group) error {
 }
 
 func (a *assignment) start(ctx context.Context, g *spec.Group, from *checkpoint, previous *runner) {
-	r := a.newRunner(ctx, g, from, previous)
+	r := newRunner(ctx, a.env, host{a.Manager}, g, from, previous)
 	ctx, r.cancel = context.WithCancel(ctx)
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -51,7 +51,7 @@ func TestReplacementOfSingleNode(t *testing.T) {
 		_, kill := w.run("{name: g, rules: [{alert: A, expr: input}]}")
 		time.Sleep(3 * time.Minute)
 		kill()
-		w.prepare = func(m *Manager) { m.opts.Node = "replacement" }
+		w.prepare = func(o *Options) { o.Node = "replacement" }
 		m, kill := w.run("{name: g, rules: [{alert: A, expr: input}]}")
 		defer kill()
 		want := w.state(m).Rules[0].Alerts[0].ActiveAt

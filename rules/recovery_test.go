@@ -142,17 +142,17 @@ func TestTenantMemoryIsLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "abcdefghij")
 		m, kill := w.run("{name: g, rules: [{alert: A, expr: input}, {alert: B, expr: input}, {record: r, expr: input, labels: {a: " + strings.Repeat("x", 500) + "}}]}")
-		m.memory.mu.Lock()
-		m.memory.limit = 12_000
-		m.memory.mu.Unlock()
+		m.env.Memory.mu.Lock()
+		m.env.Memory.limit = 12_000
+		m.env.Memory.mu.Unlock()
 		time.Sleep(3 * time.Minute)
 		for i, r := range w.state(m).Rules {
 			if strings.Contains(r.Error, "of memory") != (i > 0) {
 				t.Errorf("rule %d: error %q", i, r.Error)
 			}
 		}
-		if kill(); len(m.memory.used) > 0 {
-			t.Errorf("still reserved: %v", m.memory.used)
+		if kill(); len(m.env.Memory.used) > 0 {
+			t.Errorf("still reserved: %v", m.env.Memory.used)
 		}
 
 		large, v := &spec.Group{Namespace: "new", Size: spec.MaxExpandedBytes}, &view{stored: map[catalog.RuleGroup]*spec.Group{}}
@@ -253,7 +253,7 @@ func TestAPIShowsEvaluatedDefinition(t *testing.T) {
 		_, kill := w.run(oneRule)
 		defer kill()
 		time.Sleep(10 * time.Second)
-		w.prepare = func(m *Manager) { m.opts.Node, m.opts.Sink = "reader", nil }
+		w.prepare = func(o *Options) { o.Node, o.Sink = "reader", nil }
 		m, kill := w.run(strings.Replace(oneRule, "input", "edited", 1))
 		defer kill()
 		time.Sleep(2 * time.Minute)

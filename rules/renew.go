@@ -7,9 +7,6 @@ import (
 	"time"
 )
 
-// maxRenewal is the age at which saved state says nothing about the present, as after the restore of an old backup.
-const maxRenewal = 24 * time.Hour
-
 // suspendedRenewal is the minimum time for which a node renews the alerts of a group that no node can run.
 const suspendedRenewal = time.Hour
 
@@ -36,25 +33,5 @@ func (m *Manager) renewAll(ctx context.Context) {
 	m.mu.Unlock()
 	for _, r := range runners {
 		r.renewAlerts()
-	}
-}
-
-func (r *runner) renewAlerts() {
-	if r.senderFor(r.opts.Limits(r.group.Tenant).Alertmanager) == nil { // Discovery may still be running.
-		return
-	}
-	s, now := r.settings.Load(), time.Now().Round(0)
-	r.state.Lock()
-	defer r.state.Unlock()
-	for _, st := range r.rules {
-		outdated := now.Sub(st.Last) >= maxRenewal+r.schedule.Interval
-		// A constant rule is a dead man's switch: its alert says that rules are being evaluated.
-		untrue := st.IsConstant() && !r.evaluating.Load()
-		if st.saved.Broken || outdated || untrue || now.Before(st.renewAt) {
-			continue
-		}
-		due, updated := renewedAlerts(st.saved.Alerts, now, s.ValidFor(r.schedule))
-		st.saved.Alerts, st.renewAt = updated, now.Add(s.ResendDelay)
-		r.notify(s, st.RuleDefinition, due)
 	}
 }

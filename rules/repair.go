@@ -38,11 +38,11 @@ const maxOutdatedRepairs = 4 // Of one rule in a row.
 // read its own results, even through other rules. Nor may it read a later rule of its group: it first saw that rule's previous result.
 // Nor may it refer to the range of its query.
 func (r *runner) repairable(st *ruleState) bool {
-	retained := r.opts.Retained(r.group.Tenant)
+	retained := r.env.Retained(r.group.Tenant)
 	if retained > 0 && st.Reach >= retained {
 		return false
 	}
-	v := r.view.Load()
+	v := r.host.Graph()
 	self := func(in input) bool { return in.group.ID == r.group.ID && in.index == st.index }
 	follows := func(in input) bool { return in.group.ID == r.group.ID && in.index > st.index }
 	readsLaterRule := slices.ContainsFunc(v.inputsOf(r.group.Tenant, st.RuleDefinition), follows)
@@ -57,8 +57,8 @@ func (r *runner) repairable(st *ruleState) bool {
 // replaced by aggregates since their first evaluation.
 func (r *runner) inputsLostUntil(ctx context.Context, st *ruleState, set *spec.Settings) (time.Time, error) {
 	// The first evaluation did not start before its slot, so it saw every delete that had taken effect by then.
-	lostUntil, err := r.deleteTimes.effectiveBy(ctx, r.group.Tenant)
-	if retained := r.opts.Retained(r.group.Tenant); retained > 0 {
+	lostUntil, err := r.host.DeletedBy(ctx, r.group.Tenant)
+	if retained := r.env.Retained(r.group.Tenant); retained > 0 {
 		readsBack := r.schedule.Offset + st.Reach + set.LookbackDelta
 		lostUntil = later(lostUntil, time.Now().Add(readsBack-retained))
 	}
@@ -91,7 +91,7 @@ func (r *runner) restoreRepair(st *ruleState) {
 }
 
 func (r *runner) repairLane() *lane {
-	return &lane{capacity: r.backgroundCapacity, due: r.dueRepair, plan: r.planRepair, eval: r.evalRepair, settle: r.settleRepair}
+	return &lane{capacity: r.env.BackgroundCapacity, due: r.dueRepair, plan: r.planRepair, eval: r.evalRepair, settle: r.settleRepair}
 }
 
 // updateRepair lets a rule join the current round, and skips the slots that must keep their results. The caller holds r.state.
@@ -102,7 +102,7 @@ func (r *runner) updateRepair(st *ruleState, h horizon, round time.Time) {
 	}
 	sc, next := r.schedule, st.repair.Next
 	if !round.Equal(st.repair.Round) {
-		if oldest := r.senders.OldestLate(r.group.Tenant, st.repair.Round, round); oldest != 0 {
+		if oldest := r.env.Senders.OldestLate(r.group.Tenant, st.repair.Round, round); oldest != 0 {
 			first := sc.After(time.UnixMilli(oldest - 1).Add(sc.Offset)) // The first slot that can read the sample.
 			if next.IsZero() || first.Before(next) {
 				next = first
@@ -130,7 +130,7 @@ func (r *runner) updateRepair(st *ruleState, h horizon, round time.Time) {
 func (r *runner) dueRepair(st *ruleState, h horizon) bool {
 	otherLanesAreDone := !st.live.busy && !st.Filled.Before(st.Last)
 	canStart := st.repair.active() && st.repairer.idle(h.now)
-	knowsDeletes := !r.offline() // See inputsLostUntil.
+	knowsDeletes := !r.host.Offline() // See inputsLostUntil.
 	return canStart && otherLanesAreDone && knowsDeletes && !r.liveIsQueued()
 }
 

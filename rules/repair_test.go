@@ -92,7 +92,7 @@ func TestReadersSkipWhatWasTooOldToRepair(t *testing.T) {
 	st := &ruleState{RuleDefinition: &spec.RuleDefinition{}, progress: progressAt(now), repair: repairState{Round: now, Next: now.Add(-65 * time.Minute)}}
 	st.Record = "r:raw"
 	st.repairer.rule = newRule(st.RuleDefinition)
-	r.Manager, r.group = &Manager{memory: &stateMemory{limit: maxStateBytes, used: map[allowance]int64{}}}, &spec.Group{FromFile: true}
+	r.env, r.group = &Env{Memory: newStateMemory(maxStateBytes)}, &spec.Group{FromFile: true}
 	r.updateRepair(st, horizon{Settings: &spec.Settings{MaxCatchUp: time.Hour}, now: now, arrived: now}, now)
 	inputs := sources{{ruleProgress: ruleProgress{repair: st.repair}, schedule: r.schedule}}
 	if got, want := inputs.firstConsistent(15*time.Minute), now.Add(-44*time.Minute); !got.Equal(want) {

@@ -108,7 +108,7 @@ func (p *rangeRepair) slot(i int) time.Time {
 func (p *rangeRepair) queryTime(i int) time.Time { return p.slot(i).Add(-p.schedule.Offset) }
 
 func (p *rangeRepair) query(ctx context.Context, expr string, use func(promql.Matrix) error) error {
-	return p.opts.Engine()(p.group.AsSource(ctx), p.group.Tenant, expr, p.queryTime(0), p.queryTime(p.slots-1), p.schedule.Interval, func(v parser.Value, _ annotations.Annotations) error {
+	return p.env.Engine()(p.group.AsSource(ctx), p.group.Tenant, expr, p.queryTime(0), p.queryTime(p.slots-1), p.schedule.Interval, func(v parser.Value, _ annotations.Annotations) error {
 		matrix, ok := v.(promql.Matrix)
 		if !ok {
 			return fmt.Errorf("range query returned a %s", v.Type())
@@ -251,7 +251,7 @@ func (p *rangeRepair) write(ctx context.Context, b *series.Batch, from int) erro
 	}
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	written, err := p.store(ctx, p.opts.RepairSink, p.group, b)
+	written, err := store(ctx, p.host, p.env.RepairSink, p.group, b)
 	_, rejection := rejections(&written)
 	return errors.Join(classifyWrite(err), rejection)
 }

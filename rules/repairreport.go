@@ -57,7 +57,7 @@ func (r *runner) reportRepair(st *ruleState, until time.Time, err error) {
 	case keptUntil.Before(until):
 		outcome = repairPartial
 	}
-	r.metrics.repairs.WithLabelValues(outcome).Inc()
+	r.env.Metrics.repairs.WithLabelValues(outcome).Inc()
 	if outcome == repairCorrected {
 		return
 	}

@@ -42,7 +42,7 @@ func TestRepairOutcomes(t *testing.T) {
 					if outcome == c.want {
 						want = 1
 					}
-					if got := testutil.ToFloat64(s.nodes[0].metrics.repairs.WithLabelValues(outcome)); got != want {
+					if got := testutil.ToFloat64(s.nodes[0].env.Metrics.repairs.WithLabelValues(outcome)); got != want {
 						t.Errorf("%v repairs are %s, want %v", got, outcome, want)
 					}
 				}

@@ -3,6 +3,7 @@ package rules
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -13,9 +14,11 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	promrules "github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/schema"
+	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/internal/human"
 	"herringbone/rules/spec"
+	"herringbone/storage/aggregate"
 	"herringbone/storage/series"
 )
 
@@ -268,4 +271,26 @@ func (r *rule) shift(d time.Duration) {
 			}
 		}
 	})
+}
+
+// maxWarnings is the number of warnings that a rule retains per evaluation.
+const maxWarnings = 5
+
+// noteWarnings retains the warnings of a query, for the rules API and the web UI.
+func (r *rule) noteWarnings(warnings annotations.Annotations) {
+	for _, w := range warnings {
+		switch {
+		case errors.Is(w, aggregate.ErrApproximate):
+			r.warnings = r.warnings[:min(len(r.warnings), maxWarnings-1)] // Others must not crowd it out.
+			r.addWarning(w)
+		case !errors.Is(w, annotations.PromQLInfo):
+			r.addWarning(w)
+		}
+	}
+}
+
+func (r *rule) addWarning(w error) {
+	if text := spec.Shorten(w).Error(); len(r.warnings) < maxWarnings && !slices.Contains(r.warnings, text) {
+		r.warnings = append(r.warnings, text)
+	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
+	promrules "github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/internal/tier"
@@ -35,9 +36,10 @@ type world struct {
 	t         *testing.T
 	start     time.Time
 	script    []string
-	fromFiles bool           // Otherwise, groups behave like those of the API.
-	engine    QueryFunc      // Replaces the script if it is set.
-	prepare   func(*Manager) // Called before a manager runs.
+	fromFiles bool             // Otherwise, groups behave like those of the API.
+	engine    QueryFunc        // Replaces the script if it is set.
+	prepare   func(*Options)   // Called before a manager is created.
+	sender    promrules.Sender // Replaces all Alertmanagers if it is set.
 
 	mu                 sync.Mutex
 	down               bool
@@ -223,18 +225,22 @@ func (w *world) run(group string) (m *Manager, kill func()) {
 	for _, g := range s.Files {
 		g.FromFile = w.fromFiles
 	}
-	m, err := New(Options{
+	o := Options{
 		Catalog: worldCatalog{world: w}, Engine: func() QueryFunc { return w.query }, Sink: w, RepairSink: w,
 		Available: func(context.Context) error { return w.locked(func() {}) }, Limits: func(series.Tenant) *limits.Limits { return &limits.Limits{} },
 		CatalogOutage: func() error { return nil },
 		Deletions:     w.knownDeletions, ConfirmDeletions: w.confirmDeletions, Retained: w.retainedFor,
 		MultiTenant: func() bool { return false }, MaxConcurrency: 2, Logger: slog.New(slog.DiscardHandler),
-	}, s)
+	}
+	if w.prepare != nil {
+		w.prepare(&o)
+	}
+	m, err := New(o, s)
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	if w.prepare != nil {
-		w.prepare(m)
+	if w.sender != nil {
+		m.env.SenderFor = func(string) promrules.Sender { return w.sender }
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup

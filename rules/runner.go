@@ -56,7 +56,8 @@ func (st *ruleState) workers() []*worker { return []*worker{&st.live, &st.catchU
 
 // runner evaluates one version of a group.
 type runner struct {
-	*Manager
+	env      *Env
+	host     Host
 	group    *spec.Group
 	schedule spec.Schedule
 	log      *slog.Logger
@@ -80,10 +81,10 @@ type runner struct {
 }
 
 // newRunner continues from saved state, which may be nil, and from the stopped runner of the group's previous version.
-func (m *Manager) newRunner(ctx context.Context, g *spec.Group, from *checkpoint, previous *runner) *runner {
+func newRunner(ctx context.Context, env *Env, host Host, g *spec.Group, from *checkpoint, previous *runner) *runner {
 	r := &runner{
-		Manager: m, group: g, schedule: g.Schedule(m.view.Load().settings), counters: m.metrics.of(g),
-		log:  m.opts.Logger.With("tenant", g.Tenant, "file", g.Namespace, "group", g.Name),
+		env: env, host: host, group: g, schedule: g.Schedule(host.Graph().settings), counters: env.Metrics.of(g),
+		log:  env.Logger.With("tenant", g.Tenant, "file", g.Namespace, "group", g.Name),
 		done: make(chan struct{}), wakeLive: make(chan struct{}, 1), wakeBackground: make(chan struct{}, 1),
 		orphans: seriesSet{}, byKey: map[string]*ruleState{},
 	}
@@ -91,7 +92,7 @@ func (m *Manager) newRunner(ctx context.Context, g *spec.Group, from *checkpoint
 	if previous != nil {
 		previous.state.Lock()
 		defer previous.state.Unlock()
-		previous.timeline.see(time.Now().Round(0), previous.schedule, m.settings.Load())
+		previous.timeline.see(time.Now().Round(0), previous.schedule, host.Settings())
 		from, r.orphans, r.created = previous.snapshot(), maps.Clone(previous.orphans), previous.created
 	} else if from == nil {
 		r.created = time.Now().Round(0)
@@ -100,7 +101,7 @@ func (m *Manager) newRunner(ctx context.Context, g *spec.Group, from *checkpoint
 	if r.timeline = from.Timeline; r.timeline.Seen.IsZero() { // A new group, or a checkpoint of version 0.4.
 		r.timeline = timelineAt(from.Slot)
 	}
-	r.timeline.see(time.Now().Round(0), r.schedule, m.settings.Load()) // The handover was no time to catch up in.
+	r.timeline.see(time.Now().Round(0), r.schedule, host.Settings()) // The handover was no time to catch up in.
 	// With a shorter offset, the times between the old and the new offset have not been queried yet.
 	saved, shift := from.byKey(), min(r.schedule.Offset-from.Offset, 0)
 	for i := range g.ParsedRules {
@@ -147,7 +148,7 @@ func (m *Manager) newRunner(ctx context.Context, g *spec.Group, from *checkpoint
 // gets none, because its series would disappear until that group is evaluated. Nor does a rule that was removed
 // while the node was stopped, because the series that it has written are known only in memory.
 func (r *runner) orphan(removed *ruleState) {
-	moved := slices.ContainsFunc(r.view.Load().writersIn(r.group.Tenant)[removed.Record], func(in input) bool {
+	moved := slices.ContainsFunc(r.host.Graph().writersIn(r.group.Tenant)[removed.Record], func(in input) bool {
 		return in.group.ID != r.group.ID && labels.Equal(in.group.ParsedRules[in.index].LabelSet, removed.LabelSet)
 	})
 	if !moved {
@@ -201,9 +202,9 @@ func (r *runner) publish(ctx context.Context) {
 	}
 	c := r.snapshot()
 	if old := r.latest.Swap(c); old == nil || c.Slot.After(old.Slot) {
-		r.metrics.duration.Observe(c.Duration.Seconds())
+		r.env.Metrics.duration.Observe(c.Duration.Seconds())
 	}
-	r.checkpoints.put(r.group, c)
+	r.host.Publish(r.group, c)
 }
 
 // retire ends the series of a group that has been removed. The runner must have been cancelled.
@@ -222,7 +223,7 @@ func (r *runner) retire(ctx context.Context) {
 	case <-written:
 	case <-ctx.Done(): // A write to a hung disk ignores ctx, and must not keep the node from giving up its other groups.
 	}
-	r.checkpoints.put(r.group, nil)
+	r.host.Publish(r.group, nil)
 }
 
 // endOrphans writes the staleness markers for removed rules.
@@ -233,7 +234,7 @@ func (r *runner) endOrphans(ctx context.Context, slot time.Time) {
 	clear(r.orphans)
 	r.state.Unlock()
 	if len(out.batch.Entries) > 0 {
-		if _, err := r.store(ctx, r.opts.Sink, r.group, &out.batch); err != nil {
+		if _, err := store(ctx, r.host, r.env.Sink, r.group, &out.batch); err != nil {
 			r.log.Warn("could not write staleness markers for removed rules", "err", err)
 		}
 	}

@@ -2,6 +2,7 @@ package rules
 
 import (
 	"context"
+	"time"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
@@ -16,18 +17,18 @@ import (
 // notify queues alerts, which it may modify. With multi-tenancy it sets the tenant label, so that a tenant cannot raise or
 // resolve the alerts of another. The caller holds r.state.
 func (r *runner) notify(s *spec.Settings, rule *spec.RuleDefinition, alerts []*promrules.Alert) {
-	if len(alerts) == 0 || r.deleted(r.group) {
+	if len(alerts) == 0 || r.host.Deleted(r.group) {
 		return
 	}
-	name := r.opts.Limits(r.group.Tenant).Alertmanager
-	sender := r.senderFor(name)
+	name := r.env.Limits(r.group.Tenant).Alertmanager
+	sender := r.env.SenderFor(name)
 	if sender == nil {
 		if name != "" || len(s.Alerting.AlertmanagerConfigs) > 0 {
 			r.warn("alerts are not sent, because no Alertmanager was found", "alertmanager", name)
 		}
 		return
 	}
-	if r.opts.MultiTenant() {
+	if r.env.MultiTenant() {
 		for _, a := range alerts {
 			a.Labels = withTenant(a.Labels, s.TenantLabel, r.group.Tenant)
 		}
@@ -57,4 +58,27 @@ func withTenant(ls labels.Labels, name string, t series.Tenant) labels.Labels {
 		b.Set(model.ExportedLabelPrefix+name, ls.Get(name))
 	}
 	return b.Labels()
+}
+
+// maxRenewal is the age at which saved state says nothing about the present, as after the restore of an old backup.
+const maxRenewal = 24 * time.Hour
+
+func (r *runner) renewAlerts() {
+	if r.env.SenderFor(r.env.Limits(r.group.Tenant).Alertmanager) == nil { // Discovery may still be running.
+		return
+	}
+	s, now := r.host.Settings(), time.Now().Round(0)
+	r.state.Lock()
+	defer r.state.Unlock()
+	for _, st := range r.rules {
+		outdated := now.Sub(st.Last) >= maxRenewal+r.schedule.Interval
+		// A constant rule is a dead man's switch: its alert says that rules are being evaluated.
+		untrue := st.IsConstant() && !r.host.Evaluating()
+		if st.saved.Broken || outdated || untrue || now.Before(st.renewAt) {
+			continue
+		}
+		due, updated := renewedAlerts(st.saved.Alerts, now, s.ValidFor(r.schedule))
+		st.saved.Alerts, st.renewAt = updated, now.Add(s.ResendDelay)
+		r.notify(s, st.RuleDefinition, due)
+	}
 }

@@ -16,7 +16,6 @@ import (
 	promnotifier "github.com/prometheus/prometheus/notifier"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
-	promrules "github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/internal/work"
@@ -78,7 +77,7 @@ func simulate(t *testing.T, nodes int, groups string, options ...func(*simulatio
 	for _, job := range jobs {
 		s.sent[job], s.speed[job] = s.start, 5
 	}
-	s.engine = s.query
+	s.engine, s.sender = s.query, s
 	for _, apply := range options {
 		apply(s)
 	}
@@ -107,11 +106,10 @@ func (s *simulation) change(f func()) {
 }
 
 func (s *simulation) startNode(i int) {
-	s.prepare = func(m *Manager) {
-		m.opts.Node, m.opts.Cluster, m.opts.Sink = nodeName(i), len(s.nodes) > 1, s
-		m.opts.RepairSink = repairSink{s}
-		s.connect(m, i)
-		m.senderFor = func(string) promrules.Sender { return s }
+	s.prepare = func(o *Options) {
+		o.Node, o.Cluster, o.Sink = nodeName(i), len(s.nodes) > 1, s
+		o.RepairSink = repairSink{s}
+		s.connect(o, i)
 	}
 	m, kill := s.run(s.groups)
 	s.change(func() { s.nodes[i], s.kills[i] = m, kill })

@@ -79,10 +79,10 @@ func (r *runner) horizon() horizon {
 	r.state.Lock()
 	defer r.state.Unlock()
 	sc, l := r.schedule, &r.timeline
-	h := horizon{Settings: r.settings.Load(), schedule: sc, now: time.Now()}
+	h := horizon{Settings: r.host.Settings(), schedule: sc, now: time.Now()}
 	elapsed := l.see(h.now.Round(0), sc, h.Settings)
-	reconnecting := h.MaxWait > 0 && r.senders.Reconnecting(h.now, r.created, sc.Offset, h.Settings)
-	delay, _ := r.senders.Slowest(r.group.Tenant, h.Settings, h.now)
+	reconnecting := h.MaxWait > 0 && r.env.Senders.Reconnecting(h.now, r.created, sc.Offset, h.Settings)
+	delay, _ := r.env.Senders.Slowest(r.group.Tenant, h.Settings, h.now)
 	h.waiting = reconnecting || delay > 0
 	if !reconnecting {
 		if sc.Offset == 0 && delay <= h.QueryOffset+h.Tolerance() { // The group does not want to wait for samples in transit.

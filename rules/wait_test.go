@@ -113,7 +113,7 @@ func TestRepairHasItsOwnMemory(t *testing.T) {
 		s := simulate(t, 1, oneRawRule)
 		defer s.stop()
 		time.Sleep(4 * time.Minute)
-		memory := s.nodes[0].memory
+		memory := s.nodes[0].env.Memory
 		memory.mu.Lock()
 		memory.limit = memory.used[allowance{tenant: "t"}] * 3 / 2
 		memory.mu.Unlock()

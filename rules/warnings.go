@@ -2,38 +2,11 @@ package rules
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"slices"
 	"time"
 
-	"github.com/prometheus/prometheus/util/annotations"
-
 	"herringbone/rules/spec"
-	"herringbone/storage/aggregate"
 )
-
-// maxWarnings is the number of warnings that a rule retains per evaluation.
-const maxWarnings = 5
-
-// noteWarnings retains the warnings of a query, for the rules API and the web UI.
-func (r *rule) noteWarnings(warnings annotations.Annotations) {
-	for _, w := range warnings {
-		switch {
-		case errors.Is(w, aggregate.ErrApproximate):
-			r.warnings = r.warnings[:min(len(r.warnings), maxWarnings-1)] // Others must not crowd it out.
-			r.addWarning(w)
-		case !errors.Is(w, annotations.PromQLInfo):
-			r.addWarning(w)
-		}
-	}
-}
-
-func (r *rule) addWarning(w error) {
-	if text := spec.Shorten(w).Error(); len(r.warnings) < maxWarnings && !slices.Contains(r.warnings, text) {
-		r.warnings = append(r.warnings, text)
-	}
-}
 
 // groupWarnings says what keeps the alerts of a group from being sent although its rules are healthy.
 func (m *Manager) groupWarnings(g *spec.Group) (warnings []string) {
