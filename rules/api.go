@@ -71,8 +71,8 @@ func (m *Manager) states(ctx context.Context, groups []*spec.Group) (map[string]
 	var others []*spec.Group
 	m.mu.Lock()
 	for _, g := range groups {
-		if r := m.runners[g.ID]; r != nil && r.group.Deletion == g.Deletion {
-			if c := r.latest.Load(); c != nil {
+		if r := m.runners[g.ID]; r != nil && r.Group().Deletion == g.Deletion {
+			if c := r.Latest(); c != nil {
 				current := *c
 				current.Definition = "" // This node's version takes effect at the next slot.
 				own[g.ID] = &current

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/rules/spec"
+	"herringbone/storage/aggregate"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
 )
@@ -46,6 +47,35 @@ func VisitInBackfillOrder(groups []*spec.Group, visit func(g *spec.Group, index 
 			walk(g, i)
 		}
 	}
+}
+
+// BackfillPart is the part of a backfill that one request computes.
+type BackfillPart struct {
+	Group *spec.Group
+	Rule  int // The index of a recording rule.
+	First time.Time
+	Steps int
+	Step  time.Duration
+	End   time.Time // Of the whole backfill.
+}
+
+// BackfillResult is what a BackfillPart has stored.
+type BackfillResult struct {
+	Steps, Samples int
+	Warnings       []string
+}
+
+// QueryError is the failure of a backfill's query that is not worth retrying.
+type QueryError struct{ error }
+
+// HiddenError means that downsampled data would hide the output of a backfill.
+type HiddenError struct{ error }
+
+// Backfill evaluates a recording rule at past times, and stores its results. With an error, it returns what it has stored before.
+func Backfill(ctx context.Context, env *Env, host Host, p BackfillPart) (BackfillResult, error) {
+	b := &backfill{env: env, host: host, group: p.Group, rule: newRule(&p.Group.ParsedRules[p.Rule]), out: newOutput(), end: p.End}
+	err := b.run(aggregate.WithBackfill(ctx, p.Step), p.First, p.Steps, p.Step)
+	return BackfillResult{Steps: b.stored, Samples: b.total, Warnings: b.rule.warnings}, err
 }
 
 // backfill computes consecutive evaluations of one recording rule.
@@ -138,12 +168,12 @@ func takeStep(m promql.Matrix, t int64) (v promql.Vector) {
 	return v
 }
 
-// queryError gives a failed query the status 422, unless it is worth retrying.
+// queryError returns a QueryError for a failed query, unless it is worth retrying.
 func queryError(err error) error {
 	if code, _ := status.Of(err); err == nil || code == http.StatusServiceUnavailable || code == http.StatusTooManyRequests {
 		return err
 	}
-	return httpError{err, http.StatusUnprocessableEntity}
+	return QueryError{err}
 }
 
 func (b *backfill) write(ctx context.Context) error {

@@ -1,13 +1,13 @@
 package rules
 
 import (
+	"errors"
 	"net/http"
 	"slices"
 	"strconv"
 	"time"
 
 	"herringbone/rules/spec"
-	"herringbone/storage/aggregate"
 	"herringbone/storage/series"
 )
 
@@ -49,19 +49,30 @@ func (m *Manager) serveBackfill(w http.ResponseWriter, r *http.Request, t series
 		return err
 	}
 	g = identify(g.WithDeletion(m.opts.Deletions()[t]), groups, g.ParsedRules[n["rule"]].Key)
-	b := &backfill{env: m.env, host: host{m}, group: g, rule: newRule(&g.ParsedRules[n["rule"]]), out: newOutput(), end: time.UnixMilli(n["end"])}
 	sc := g.Schedule(m.settings.Load())
 	// A year is added and subtracted so that the arithmetic also holds in the first interval after 1970.
 	shift := (365*24*time.Hour/sc.Interval + 1) * sc.Interval
 	first := sc.After(time.UnixMilli(n["start"]).Add(sc.Offset).Add(shift - 1)).Add(-shift).Add(-sc.Offset).Truncate(time.Millisecond)
+	var stored BackfillResult
 	if end := time.UnixMilli(n["end"]); !first.After(end) {
 		steps := min(max(n["steps"], 1), int64(end.Sub(first)/sc.Interval)+1)
-		err := b.run(aggregate.WithBackfill(r.Context(), sc.Interval), first, int(steps), sc.Interval)
-		if partial := b.stored > 0 && temporary(err); err != nil && !partial {
-			return err
+		part := BackfillPart{Group: g, Rule: int(n["rule"]), First: first, Steps: int(steps), Step: sc.Interval, End: end}
+		stored, err = Backfill(r.Context(), m.env, host{m}, part)
+		if partial := stored.Steps > 0 && temporary(err); err != nil && !partial {
+			return withBackfillStatus(err)
 		}
 	}
-	return respond(w, http.StatusOK, Backfilled{Next: first.UnixMilli() + int64(b.stored)*sc.Interval.Milliseconds(), Samples: b.total, Warnings: b.rule.warnings})
+	return respond(w, http.StatusOK, Backfilled{Next: first.UnixMilli() + int64(stored.Steps)*sc.Interval.Milliseconds(), Samples: stored.Samples, Warnings: stored.Warnings})
+}
+
+func withBackfillStatus(err error) error {
+	if _, is := errors.AsType[QueryError](err); is {
+		return httpError{err, http.StatusUnprocessableEntity}
+	}
+	if _, is := errors.AsType[HiddenError](err); is {
+		return httpError{err, http.StatusConflict}
+	}
+	return err
 }
 
 // identify returns a group with the timestamps of the running group that has the same name and rule, even if the path of its file

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"net/http"
 	"slices"
 	"time"
 
@@ -124,9 +123,9 @@ func (b *backfill) hiddenError(ctx context.Context, first hiddenSample, resoluti
 		return err
 	}
 	text := func(t int64) string { return time.UnixMilli(t).UTC().Format(time.RFC3339Nano) }
-	return httpError{fmt.Errorf("from %s to %s, series such as %s have only downsampled data, which would hide the new samples. "+
+	return HiddenError{fmt.Errorf("from %s to %s, series such as %s have only downsampled data, which would hide the new samples. "+
 		"To keep that data, backfill the times before and after this range. "+
 		"To replace it, check that the rule's inputs still exist, delete the rule's series in this range, and repeat the backfill, widened to cover the range. "+
 		"Other rules or senders may write the same metric, so first check what your selector matches",
-		text(from), text(to), first.series), http.StatusConflict}
+		text(from), text(to), first.series)}
 }

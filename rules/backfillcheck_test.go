@@ -3,7 +3,6 @@ package rules
 import (
 	"context"
 	"errors"
-	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -47,9 +46,9 @@ func TestBackfillRejectsHiddenOutput(t *testing.T) {
 		}
 		// The backfill ends within an interval, all of which a delete would remove.
 		const advice = `from 1970-01-01T00:00:00.001Z to 1970-01-01T01:00:00Z, series such as {__name__="r"} have`
-		var refusal httpError
-		if err = b.write(context.Background()); !errors.As(err, &refusal) || refusal.code != http.StatusConflict || !strings.Contains(err.Error(), advice) {
-			t.Errorf("%s: got %v, want a conflict that names the range to delete", name, err)
+		err = b.write(context.Background())
+		if _, refused := errors.AsType[HiddenError](err); !refused || !strings.Contains(err.Error(), advice) {
+			t.Errorf("%s: got %v, want a refusal that names the range to delete", name, err)
 		}
 	}
 }

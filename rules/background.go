@@ -44,7 +44,7 @@ func (r *runner) prepareBackground(ctx context.Context) (pause time.Duration) {
 	}
 	r.state.Unlock()
 	if changed && r.latest.Load() != nil { // The repairs of readers on other nodes wait for this.
-		r.publish(ctx)
+		r.Publish(ctx)
 	}
 	return pause
 }

@@ -117,3 +117,12 @@ func (c *checkpoint) byKey() map[string]savedRule {
 	}
 	return rules
 }
+
+// ProgressByKey returns the progress of each rule of a checkpoint, which may be nil. The result is never nil.
+func (c *checkpoint) ProgressByKey() map[string]ruleProgress {
+	rules := map[string]ruleProgress{}
+	for key, s := range c.byKey() {
+		rules[key] = ruleProgress{c.progressOf(s), s.Repair}
+	}
+	return rules
+}

@@ -34,8 +34,8 @@ func (m *Manager) keepCopy(g *spec.Group, c *checkpoint) {
 func (m *Manager) localState(id, deletion string) *checkpoint {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if r := m.runners[id]; r != nil && r.group.Deletion == deletion {
-		return r.latest.Load()
+	if r := m.runners[id]; r != nil && r.Group().Deletion == deletion {
+		return r.Latest()
 	}
 	if c := m.copies[id]; c != nil && c.deletion == deletion {
 		return c.state

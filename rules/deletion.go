@@ -38,12 +38,12 @@ func (m *Manager) DeleteTenant(ctx context.Context, t series.Tenant) error {
 		return err
 	}
 	m.assigning.Lock()
-	stopped := m.stop(func(r *runner) bool { return r.group.Tenant == t })
+	stopped := m.stop(func(r *runner) bool { return r.Group().Tenant == t })
 	m.assigning.Unlock()
 	for _, r := range stopped {
-		m.metrics.forget(r.group)
+		m.metrics.forget(r.Group())
 		select {
-		case <-r.done:
+		case <-r.Done():
 		case <-ctx.Done():
 			return ctx.Err()
 		}

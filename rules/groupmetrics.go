@@ -37,32 +37,20 @@ func (m *metrics) forget(g *spec.Group) {
 func (m *Manager) measure() {
 	now, delays := time.Now(), map[series.Tenant]time.Duration{}
 	for _, r := range m.runners {
-		t := r.group.Tenant
+		t := r.Group().Tenant
 		if _, found := delays[t]; !found {
 			delays[t], _ = m.senders.Slowest(t, m.settings.Load(), now)
 		}
-		routed := m.env.SenderFor(m.opts.Limits(t).Alertmanager) != nil
-		var failing, unrouted float64
-		var duration, late, history time.Duration
-		r.state.Lock()
-		for _, st := range r.rules {
-			if st.saved.Error != "" {
-				failing++
-			}
-			if st.Alert != "" && !routed {
-				unrouted++
-			}
-			duration += st.saved.Duration
-			late = max(late, now.Sub(r.schedule.After(st.attempted)), st.saved.stalledFor(now))
-			history = max(history, now.Sub(r.schedule.After(st.Filled)))
+		s, unrouted := r.Status(now), 0
+		if m.env.SenderFor(m.opts.Limits(t).Alertmanager) == nil {
+			unrouted = s.Alerting
 		}
-		r.state.Unlock()
-		g, ls := m.metrics, metricLabels(r.group)
-		g.failing.WithLabelValues(ls...).Set(failing)
-		g.unrouted.WithLabelValues(ls...).Set(unrouted)
-		g.lastDuration.WithLabelValues(ls...).Set(duration.Seconds())
-		g.late.WithLabelValues(ls...).Set(late.Seconds())
-		g.history.WithLabelValues(ls...).Set(history.Seconds())
-		g.senderDelay.WithLabelValues(ls...).Set(max(delays[t]-r.schedule.Offset, 0).Seconds())
+		g, ls := m.metrics, metricLabels(r.Group())
+		g.failing.WithLabelValues(ls...).Set(float64(s.Failing))
+		g.unrouted.WithLabelValues(ls...).Set(float64(unrouted))
+		g.lastDuration.WithLabelValues(ls...).Set(s.Duration.Seconds())
+		g.late.WithLabelValues(ls...).Set(s.Overdue.Seconds())
+		g.history.WithLabelValues(ls...).Set(s.HistoryLag.Seconds())
+		g.senderDelay.WithLabelValues(ls...).Set(max(delays[t]-r.Schedule().Offset, 0).Seconds())
 	}
 }

@@ -108,7 +108,7 @@ func (r *runner) pass(ctx context.Context, l *lane) (worked bool) {
 		}
 	}
 	if r.flush(ctx, l, b); worked {
-		r.publish(ctx)
+		r.Publish(ctx)
 	}
 	return worked
 }
@@ -137,7 +137,7 @@ func (r *runner) launch(ctx context.Context, l *lane, t *task) bool {
 			b := &batch{output: newOutput()}
 			r.collect(b, t)
 			r.flush(ctx, l, b)
-			r.publish(ctx)
+			r.Publish(ctx)
 			wake(r.wakeLive)
 		}
 	})

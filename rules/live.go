@@ -24,7 +24,7 @@ func (r *runner) runLive(ctx context.Context) {
 		slot := sc.AtOrBefore(time.Now())
 		worked := r.pass(ctx, l)
 		if len(r.rules) == 0 {
-			r.publish(ctx)
+			r.Publish(ctx)
 			r.endOrphans(ctx, time.Now())
 		}
 		r.sendWithheld(ctx)
@@ -185,7 +185,7 @@ func (r *runner) sendWithheld(ctx context.Context) {
 	}
 	r.state.Unlock()
 	if sent {
-		r.publish(ctx)
+		r.Publish(ctx)
 	}
 }
 
@@ -218,7 +218,7 @@ func (r *runner) sendEnded(ctx context.Context) {
 		return
 	}
 
-	r.publish(ctx)
+	r.Publish(ctx)
 	r.host.Save(ctx)
 
 	r.state.Lock()

@@ -97,12 +97,12 @@ type Manager struct {
 	reporting  *semaphore.Weighted // Held while a report is published, so that an older one cannot overwrite a claim.
 
 	mu         sync.Mutex
-	runners    map[string]*runner    // By group ID. Changed only with assigning held too.
-	suspended  map[string]*runner    // Stopped, but not known to be taken over. Their alerts are still renewed.
-	claimed    []string              // The groups that are starting or running, or whose last checkpoint is still being saved.
-	savedSlots map[string]time.Time  // By group ID: the checkpoint in the catalog, or when the group was first seen.
-	peerSlots  map[string]time.Time  // By group ID: the last slot that is known without the catalog.
-	copies     map[string]*stateCopy // By group ID.
+	runners    map[string]*runner         // By group ID. Changed only with assigning held too.
+	suspended  map[string]suspendedRunner // Stopped, but not known to be taken over. Their alerts are still renewed.
+	claimed    []string                   // The groups that are starting or running, or whose last checkpoint is still being saved.
+	savedSlots map[string]time.Time       // By group ID: the checkpoint in the catalog, or when the group was first seen.
+	peerSlots  map[string]time.Time       // By group ID: the last slot that is known without the catalog.
+	copies     map[string]*stateCopy      // By group ID.
 }
 
 // view is the set of groups at one time. It is immutable.
@@ -122,7 +122,7 @@ type view struct {
 // New returns a Manager that does nothing until Run is called.
 func New(o Options, s spec.Settings) (*Manager, error) {
 	m := &Manager{
-		opts: o, runners: map[string]*runner{}, suspended: map[string]*runner{}, notifier: notify.New(o.Registerer, o.Logger),
+		opts: o, runners: map[string]*runner{}, suspended: map[string]suspendedRunner{}, notifier: notify.New(o.Registerer, o.Logger),
 		parsing: work.NewFairSemaphore(maxParsing, func(series.Tenant) int64 { return 1 }), senders: senders.New(o.Logger),
 		checking: semaphore.NewWeighted(1), refreshing: semaphore.NewWeighted(1), reporting: semaphore.NewWeighted(1),
 		reports: reportTable{direct: map[string]directReport{}}, copies: map[string]*stateCopy{}, peerSlots: map[string]time.Time{},

@@ -58,7 +58,7 @@ func (m *Manager) runningSlots() map[string]time.Time {
 	defer m.mu.Unlock()
 	slots := make(map[string]time.Time, len(m.runners))
 	for id, r := range m.runners {
-		if c := r.latest.Load(); c != nil {
+		if c := r.Latest(); c != nil {
 			slots[id] = c.Slot
 		}
 	}
@@ -78,8 +78,8 @@ func (m *Manager) overdue(now time.Time) (most time.Duration) {
 	defer m.mu.Unlock()
 	for _, g := range v.groups {
 		last := later(cmp.Or(m.savedSlots[g.ID], now), m.peerSlots[g.ID])
-		if r := m.runners[g.ID]; r != nil && r.latest.Load() != nil {
-			c := r.latest.Load()
+		if r := m.runners[g.ID]; r != nil && r.Latest() != nil {
+			c := r.Latest()
 			last = c.Slot
 			for i := range c.Rules {
 				most = max(most, c.Rules[i].stalledFor(now))

@@ -139,17 +139,17 @@ func (a *assignment) update(ctx context.Context) error {
 	}
 	var lost []*runner
 	for _, r := range a.stop(func(r *runner) bool {
-		g := v.byID[r.group.ID]
-		return g == nil || g.Deletion != r.group.Deletion || g.Definition() != r.group.Definition() || g.Schedule(v.settings) != r.schedule || !p.owns(g)
+		g := v.byID[r.Group().ID]
+		return g == nil || g.Deletion != r.Group().Deletion || g.Definition() != r.Group().Definition() || g.Schedule(v.settings) != r.Schedule() || !p.owns(g)
 	}) {
-		switch g := v.byID[r.group.ID]; {
-		case a.deleted(r.group):
-			a.metrics.forget(r.group)
+		switch g := v.byID[r.Group().ID]; {
+		case a.deleted(r.Group()):
+			a.metrics.forget(r.Group())
 		case g == nil:
-			a.metrics.forget(r.group)
-			r.retire(limited)
+			a.metrics.forget(r.Group())
+			r.Retire(limited)
 		case p.owns(g):
-			a.start(ctx, g, r.latest.Load(), r)
+			a.start(ctx, g, r.Latest(), r)
 		default:
 			lost = append(lost, r)
 		}
@@ -160,19 +160,24 @@ func (a *assignment) update(ctx context.Context) error {
 	}))
 }
 
+type suspendedRunner struct {
+	runner *runner
+	since  time.Time
+}
+
 // suspend saves the state of stopped runners for their next owner.
 func (m *Manager) suspend(ctx context.Context, stopped []*runner) {
 	if len(stopped) == 0 && ctx.Err() == nil {
 		return
 	}
 	for _, r := range stopped {
-		r.publish(context.WithoutCancel(ctx))
-		m.metrics.forget(r.group)
-		last := r.latest.Load()
-		m.keepCopy(r.group, last)
+		r.Publish(context.WithoutCancel(ctx))
+		m.metrics.forget(r.Group())
+		last := r.Latest()
+		m.keepCopy(r.Group(), last)
 		m.mu.Lock()
-		m.peerSlots[r.group.ID] = last.Slot
-		r.stopped, m.suspended[r.group.ID] = time.Now(), r
+		m.peerSlots[r.Group().ID] = last.Slot
+		m.suspended[r.Group().ID] = suspendedRunner{runner: r, since: time.Now()}
 		m.mu.Unlock()
 	}
 	ctx, cancel := cancelWhen(context.WithoutCancel(ctx), m.databaseDown, catalogTimeout)
@@ -240,13 +245,12 @@ func (a *assignment) takeOver(ctx context.Context, groups []*spec.Group) error {
 
 func (a *assignment) start(ctx context.Context, g *spec.Group, from *checkpoint, previous *runner) {
 	r := newRunner(ctx, a.env, host{a.Manager}, g, from, previous)
-	ctx, r.cancel = context.WithCancel(ctx)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.runners[g.ID] = r
 	delete(a.suspended, g.ID)
 	delete(a.copies, g.ID)
-	go r.run(ctx)
+	r.Start(ctx)
 }
 
 // stop stops and returns the runners that match. The caller holds assigning. It waits only briefly for a query that is slow
@@ -254,7 +258,7 @@ func (a *assignment) start(ctx context.Context, g *spec.Group, from *checkpoint,
 func (m *Manager) stop(match func(*runner) bool) (stopped []*runner) {
 	for _, r := range m.runners {
 		if match(r) {
-			r.cancel()
+			r.Cancel()
 			stopped = append(stopped, r)
 		}
 	}
@@ -262,11 +266,11 @@ func (m *Manager) stop(match func(*runner) bool) (stopped []*runner) {
 	defer cancel()
 	for _, r := range stopped {
 		select {
-		case <-r.done:
+		case <-r.Done():
 		case <-waiting.Done():
 		}
 		m.mu.Lock()
-		delete(m.runners, r.group.ID)
+		delete(m.runners, r.Group().ID)
 		m.mu.Unlock()
 	}
 	return stopped

@@ -30,7 +30,7 @@ func TestStartingNodesDoNotShareGroups(t *testing.T) {
 					m.mu.Lock()
 					for id, r := range m.runners {
 						if running[id] && !t.Failed() {
-							t.Errorf("nodes that started %v apart both evaluate %s", gap, r.group.Name)
+							t.Errorf("nodes that started %v apart both evaluate %s", gap, r.Group().Name)
 						}
 						running[id] = true
 					}

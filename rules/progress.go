@@ -21,12 +21,7 @@ func (m *Manager) progressOf(ctx context.Context, g *spec.Group, key string) (p 
 	r := m.runners[g.ID]
 	m.mu.Unlock()
 	if r != nil {
-		r.state.Lock()
-		defer r.state.Unlock()
-		if st := r.byKey[key]; st != nil {
-			return ruleProgress{st.progress, st.repair}, true
-		}
-		return p, false
+		return r.Progress(key)
 	}
 	entry, _ := m.view.Load().remote.LoadOrStore(g.ID, &remoteProgress{})
 	c := entry.(*remoteProgress)
@@ -40,10 +35,7 @@ func (m *Manager) progressOf(ctx context.Context, g *spec.Group, key string) (p 
 		cancel()
 		c.mu.Lock()
 		if c.read = time.Now(); err == nil {
-			c.rules = map[string]ruleProgress{}
-			for key, s := range saved[g.ID].byKey() {
-				c.rules[key] = ruleProgress{saved[g.ID].progressOf(s), s.Repair}
-			}
+			c.rules = saved[g.ID].ProgressByKey()
 		}
 	}
 	p, exists = c.rules[key]

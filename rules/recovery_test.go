@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -209,6 +210,18 @@ func TestBackfillOfRunningGroup(t *testing.T) {
 			t.Errorf("%d new samples in %d writes", w.count()-samples, w.writes-writes)
 		}
 	})
+}
+
+func TestBackfillStatuses(t *testing.T) {
+	for want, err := range map[int]error{
+		http.StatusUnprocessableEntity: errors.Join(QueryError{}, series.ErrInvalid),
+		http.StatusConflict:            errors.Join(nil, HiddenError{}),
+		http.StatusServiceUnavailable:  series.ErrOverload,
+	} {
+		if got, _ := status.Of(withBackfillStatus(err)); got != want {
+			t.Errorf("got %d, want %d", got, want)
+		}
+	}
 }
 
 func TestBackfillOrder(t *testing.T) {

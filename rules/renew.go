@@ -16,22 +16,26 @@ func (m *Manager) renewAll(ctx context.Context) {
 	_ = m.opts.ConfirmDeletions(ctx) // During a catalog outage, tenants are assumed to exist.
 	v, p := m.view.Load(), m.peers()
 	m.mu.Lock()
-	maps.DeleteFunc(m.suspended, func(id string, r *runner) bool {
+	maps.DeleteFunc(m.suspended, func(id string, s suspendedRunner) bool {
 		// A claim alone is not enough, because its node can become unavailable before it has started the group.
-		takenOver := p.runsElsewhere(r.group) && later(m.savedSlots[id], m.peerSlots[id]).After(r.latest.Load().Slot)
-		return v.byID[id] == nil || takenOver || time.Since(r.stopped) > max(v.settings.MaxCatchUp, suspendedRenewal)
+		takenOver := p.runsElsewhere(s.runner.Group()) && later(m.savedSlots[id], m.peerSlots[id]).After(s.runner.Latest().Slot)
+		return v.byID[id] == nil || takenOver || time.Since(s.since) > max(v.settings.MaxCatchUp, suspendedRenewal)
 	})
-	runners, stopped := slices.Collect(maps.Values(m.runners)), slices.Collect(maps.Values(m.suspended))
+	runners := slices.Collect(maps.Values(m.runners))
+	var stopped []*runner
+	for _, s := range m.suspended {
+		stopped = append(stopped, s.runner)
+	}
 	if m.handoverOverdue() { // Their groups are no longer claimed, so a new owner may resolve the alerts.
 		runners, stopped = nil, append(stopped, runners...)
 	}
 	for _, r := range stopped {
-		if m.fencedAt.Load() == nil && !p.runsElsewhere(r.group) {
+		if m.fencedAt.Load() == nil && !p.runsElsewhere(r.Group()) {
 			runners = append(runners, r)
 		}
 	}
 	m.mu.Unlock()
 	for _, r := range runners {
-		r.renewAlerts()
+		r.RenewAlerts()
 	}
 }

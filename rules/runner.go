@@ -69,7 +69,6 @@ type runner struct {
 	cancel                   context.CancelFunc
 	tasks                    sync.WaitGroup
 	done                     chan struct{}
-	stopped                  time.Time // When it was suspended. Guarded by Manager.mu.
 	wakeLive, wakeBackground chan struct{}
 	latest                   atomic.Pointer[checkpoint] // nil before the group's first slot.
 
@@ -156,12 +155,24 @@ func (r *runner) orphan(removed *ruleState) {
 	}
 }
 
+// Start evaluates the group in the background, until ctx ends or Cancel is called.
+func (r *runner) Start(ctx context.Context) {
+	ctx, r.cancel = context.WithCancel(ctx)
+	go r.run(ctx)
+}
+
+// Cancel makes a started runner discard all further results. It does not wait.
+func (r *runner) Cancel() { r.cancel() }
+
+// Done is closed when the last query and write have returned.
+func (r *runner) Done() <-chan struct{} { return r.done }
+
 func (r *runner) run(ctx context.Context) {
 	defer close(r.done)
 	for _, st := range r.rules {
 		r.account(st.live.rule, st.live.rule.cost())
 	}
-	r.renewAlerts()
+	r.RenewAlerts()
 	r.tasks.Go(func() { r.runBackground(ctx) })
 	r.tasks.Go(func() { r.watchSlots(ctx) })
 	r.runLive(ctx)
@@ -193,8 +204,8 @@ func (r *runner) snapshot() *checkpoint {
 	return c
 }
 
-// publish makes the current state visible to the API and to other nodes.
-func (r *runner) publish(ctx context.Context) {
+// Publish makes the current state visible to the API and to other nodes.
+func (r *runner) Publish(ctx context.Context) {
 	r.state.Lock()
 	defer r.state.Unlock()
 	if ctx.Err() != nil {
@@ -207,8 +218,8 @@ func (r *runner) publish(ctx context.Context) {
 	r.host.Publish(r.group, c)
 }
 
-// retire ends the series of a group that has been removed. The runner must have been cancelled.
-func (r *runner) retire(ctx context.Context) {
+// Retire ends the series of a group that has been removed. The runner must have been cancelled.
+func (r *runner) Retire(ctx context.Context) {
 	r.state.Lock()
 	for _, st := range r.rules {
 		r.orphan(st)

@@ -63,7 +63,8 @@ func withTenant(ls labels.Labels, name string, t series.Tenant) labels.Labels {
 // maxRenewal is the age at which saved state says nothing about the present, as after the restore of an old backup.
 const maxRenewal = 24 * time.Hour
 
-func (r *runner) renewAlerts() {
+// RenewAlerts sends the firing alerts again that no evaluation has sent in time. It also works after Cancel.
+func (r *runner) RenewAlerts() {
 	if r.env.SenderFor(r.env.Limits(r.group.Tenant).Alertmanager) == nil { // Discovery may still be running.
 		return
 	}

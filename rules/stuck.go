@@ -48,7 +48,7 @@ func (r *runner) markStuck(ctx context.Context, t *task, timeout time.Duration) 
 	}
 	r.state.Unlock()
 	r.countStuckSlots()
-	r.publish(ctx)
+	r.Publish(ctx)
 }
 
 // countStuckSlots counts the slots that have passed since a stuck evaluation as missed, each once per group.

@@ -108,7 +108,7 @@ func (r *runner) watchSlots(ctx context.Context) {
 		r.countStuckSlots()
 		h := r.horizon()
 		if slot := r.schedule.AtOrBefore(h.now); slot.After(h.present) && slot.After(r.created) {
-			r.publish(ctx)
+			r.Publish(ctx)
 		}
 		_ = work.Sleep(ctx, min(time.Until(r.schedule.After(h.now)), time.Minute)) // The clock may change.
 	}
