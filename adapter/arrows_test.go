@@ -31,7 +31,7 @@ var order = []string{
 	"sql/syntax", "sql/format", "sql/duck", "sql/worker", "sql/plan", "sql/tables", "sql/disk", "sql/scan", "sql", "sql/httpapi", "sql/pgcatalog", "sql/pgwire", "sql/flightsql",
 	"compactor/plan", "compactor/merge", "compactor/scrub", "compactor/gc", "compactor/retention", "compactor",
 	"ring/peer", "ring/member", "ring",
-	"rules/spec", "rules/notify", "rules/senders", "rules",
+	"rules/spec", "rules/notify", "rules/senders", "rules/runner", "rules",
 	// The program that users run, then the one for load.
 	"adapter/oidc", "adapter/access", "adapter/page", "adapter/server", "adapter/terminal", "adapter/telemetry", "adapter/config", "adapter/transfer",
 	"adapter/diagnostics", "adapter/datadir", "adapter/node", "adapter/offline", "adapter",

@@ -15,7 +15,7 @@ import (
 	"herringbone/adapter/config"
 	"herringbone/adapter/terminal"
 	"herringbone/adapter/transfer"
-	"herringbone/rules"
+	"herringbone/rules/runner"
 	"herringbone/rules/spec"
 	"herringbone/storage/series"
 )
@@ -84,7 +84,7 @@ func (c *ruleCommands) selectRules(cfg config.Config) (list []transfer.BackfillR
 		all = append(all, groups...)
 	}
 	found := map[string]bool{}
-	rules.VisitInBackfillOrder(all, func(g *spec.Group, i int) {
+	runner.VisitInBackfillOrder(all, func(g *spec.Group, i int) {
 		if name := g.Rules[i].Record; len(c.records) == 0 || slices.Contains(c.records, name) {
 			list, found[name] = append(list, transfer.BackfillRule{Group: g, Index: i}), true
 		}

@@ -14,6 +14,7 @@ import (
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"herringbone/internal/envelope"
+	"herringbone/rules/runner"
 	"herringbone/rules/spec"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
@@ -66,8 +67,8 @@ func respond(w http.ResponseWriter, code int, data any) error {
 }
 
 // states returns the latest checkpoints of groups, whichever node evaluates them.
-func (m *Manager) states(ctx context.Context, groups []*spec.Group) (map[string]*checkpoint, error) {
-	own := map[string]*checkpoint{}
+func (m *Manager) states(ctx context.Context, groups []*spec.Group) (map[string]*runner.Checkpoint, error) {
+	own := map[string]*runner.Checkpoint{}
 	var others []*spec.Group
 	m.mu.Lock()
 	for _, g := range groups {
@@ -90,7 +91,7 @@ func (m *Manager) states(ctx context.Context, groups []*spec.Group) (map[string]
 }
 
 // evaluated returns the version of a group that a checkpoint, which may be nil, belongs to.
-func evaluated(g *spec.Group, c *checkpoint) *spec.Group {
+func evaluated(g *spec.Group, c *runner.Checkpoint) *spec.Group {
 	if c == nil || c.Definition == "" || c.Definition == g.Definition() {
 		return g
 	}
@@ -174,13 +175,13 @@ func (m *Manager) serveRules(w http.ResponseWriter, r *http.Request, t series.Te
 		return err
 	}
 	for _, local := range groups {
-		c := cmp.Or(states[local.ID], &checkpoint{})
+		c := cmp.Or(states[local.ID], &runner.Checkpoint{})
 		g := evaluated(local, c)
 		out := &apiv1.RuleGroup{
 			Name: g.Name, File: g.Namespace, Interval: g.Schedule(m.settings.Load()).Interval.Seconds(), Limit: g.Limit,
 			EvaluationTime: c.Duration.Seconds(), LastEvaluation: c.Started, Rules: []apiv1.Rule{},
 		}
-		saved, warnings := c.byKey(), m.groupWarnings(g)
+		saved, warnings := c.ByKey(), m.groupWarnings(g)
 		for _, d := range g.ParsedRules {
 			if f.matches(d) {
 				s := saved[d.Key]
@@ -235,7 +236,7 @@ type alertingRule struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-func describeRule(d *spec.RuleDefinition, s savedRule, excludeAlerts bool) apiv1.Rule {
+func describeRule(d *spec.RuleDefinition, s runner.SavedRule, excludeAlerts bool) apiv1.Rule {
 	health, state := promrules.HealthGood, promrules.StateInactive
 	if s.Started.IsZero() {
 		health, state = promrules.HealthUnknown, promrules.StateUnknown
@@ -249,7 +250,7 @@ func describeRule(d *spec.RuleDefinition, s savedRule, excludeAlerts bool) apiv1
 		}, s.Warnings}
 	}
 	for i := range s.Alerts {
-		state = max(state, s.Alerts[i].state())
+		state = max(state, s.Alerts[i].State())
 	}
 	out := apiv1.AlertingRule{
 		Type: "alerting", Name: d.Alert, Query: d.Text, Labels: d.LabelSet, Annotations: d.AnnotationSet, State: state.String(),
@@ -264,13 +265,13 @@ func describeRule(d *spec.RuleDefinition, s savedRule, excludeAlerts bool) apiv1
 
 func seconds[D ~int64](d D) float64 { return float64(d) / 1e9 }
 
-func activeAlerts(saved []savedAlert) []*apiv1.Alert {
+func activeAlerts(saved []runner.SavedAlert) []*apiv1.Alert {
 	list := []*apiv1.Alert{}
 	for _, a := range saved {
-		if a.state() == promrules.StateInactive {
+		if a.State() == promrules.StateInactive {
 			continue
 		}
-		out := &apiv1.Alert{Labels: a.Labels, Annotations: a.Annotations, State: a.state().String(), ActiveAt: &a.ActiveAt, Value: a.Value}
+		out := &apiv1.Alert{Labels: a.Labels, Annotations: a.Annotations, State: a.State().String(), ActiveAt: &a.ActiveAt, Value: a.Value}
 		if !a.KeepFiringSince.IsZero() {
 			out.KeepFiringSince = &a.KeepFiringSince
 		}
@@ -290,7 +291,7 @@ func (m *Manager) serveAlerts(w http.ResponseWriter, r *http.Request, t series.T
 	}
 	res := alertDiscovery{Alerts: []tenantAlert{}}
 	for _, g := range groups {
-		saved := states[g.ID].byKey()
+		saved := states[g.ID].ByKey()
 		for _, d := range evaluated(g, states[g.ID]).ParsedRules {
 			for _, a := range activeAlerts(saved[d.Key].Alerts) {
 				res.Alerts = append(res.Alerts, tenantAlert{a, m.shownTenant(g)})

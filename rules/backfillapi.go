@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"herringbone/rules/runner"
 	"herringbone/rules/spec"
 	"herringbone/storage/series"
 )
@@ -53,12 +54,12 @@ func (m *Manager) serveBackfill(w http.ResponseWriter, r *http.Request, t series
 	// A year is added and subtracted so that the arithmetic also holds in the first interval after 1970.
 	shift := (365*24*time.Hour/sc.Interval + 1) * sc.Interval
 	first := sc.After(time.UnixMilli(n["start"]).Add(sc.Offset).Add(shift - 1)).Add(-shift).Add(-sc.Offset).Truncate(time.Millisecond)
-	var stored BackfillResult
+	var stored runner.BackfillResult
 	if end := time.UnixMilli(n["end"]); !first.After(end) {
 		steps := min(max(n["steps"], 1), int64(end.Sub(first)/sc.Interval)+1)
-		part := BackfillPart{Group: g, Rule: int(n["rule"]), First: first, Steps: int(steps), Step: sc.Interval, End: end}
-		stored, err = Backfill(r.Context(), m.env, host{m}, part)
-		if partial := stored.Steps > 0 && temporary(err); err != nil && !partial {
+		part := runner.BackfillPart{Group: g, Rule: int(n["rule"]), First: first, Steps: int(steps), Step: sc.Interval, End: end}
+		stored, err = runner.Backfill(r.Context(), m.env, host{m}, part)
+		if partial := stored.Steps > 0 && runner.Temporary(err); err != nil && !partial {
 			return withBackfillStatus(err)
 		}
 	}
@@ -66,10 +67,10 @@ func (m *Manager) serveBackfill(w http.ResponseWriter, r *http.Request, t series
 }
 
 func withBackfillStatus(err error) error {
-	if _, is := errors.AsType[QueryError](err); is {
+	if _, is := errors.AsType[runner.QueryError](err); is {
 		return httpError{err, http.StatusUnprocessableEntity}
 	}
-	if _, is := errors.AsType[HiddenError](err); is {
+	if _, is := errors.AsType[runner.HiddenError](err); is {
 		return httpError{err, http.StatusConflict}
 	}
 	return err

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"herringbone/rules/runner"
 	"herringbone/rules/spec"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
@@ -31,10 +32,10 @@ type checkpoints struct {
 
 type unsavedCheckpoint struct {
 	group *spec.Group
-	state *checkpoint // nil deletes the checkpoint.
+	state *runner.Checkpoint // nil deletes the checkpoint.
 }
 
-func (s *checkpoints) put(g *spec.Group, c *checkpoint) {
+func (s *checkpoints) put(g *spec.Group, c *runner.Checkpoint) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.unsaved[g.ID] = &unsavedCheckpoint{g, c}
@@ -70,7 +71,7 @@ func (s *checkpoints) save(ctx context.Context) error {
 		return err
 	}
 	defer s.saving.Release(1)
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, runner.WriteTimeout)
 	defer cancel()
 	batch := s.pending()
 	if len(batch) == 0 {
@@ -79,7 +80,7 @@ func (s *checkpoints) save(ctx context.Context) error {
 	rows := make([]catalog.RuleCheckpoint, 0, len(batch))
 	var large [][]catalog.RuleCheckpoint
 	for id, u := range batch {
-		if err := s.checkTenant(ctx, u.group); temporary(err) {
+		if err := s.checkTenant(ctx, u.group); runner.Temporary(err) {
 			return err
 		} else if err != nil {
 			s.remove(id, u)
@@ -124,7 +125,7 @@ func (s *checkpoints) remove(id string, u *unsavedCheckpoint) {
 }
 
 // load returns the latest checkpoints of the groups that have one, and the groups whose checkpoint is unreadable.
-func (s *checkpoints) load(ctx context.Context, groups []*spec.Group) (found map[string]*checkpoint, unreadable []*spec.Group, err error) {
+func (s *checkpoints) load(ctx context.Context, groups []*spec.Group) (found map[string]*runner.Checkpoint, unreadable []*spec.Group, err error) {
 	ids := make([]string, len(groups))
 	for i, g := range groups {
 		ids[i] = g.ID
@@ -134,15 +135,15 @@ func (s *checkpoints) load(ctx context.Context, groups []*spec.Group) (found map
 	if err != nil {
 		return nil, nil, err
 	}
-	found = map[string]*checkpoint{}
+	found = map[string]*runner.Checkpoint{}
 	for _, g := range groups {
 		row, exists := rows[g.ID]
-		c := new(checkpoint)
+		c := new(runner.Checkpoint)
 		switch u := unsaved[g.ID]; {
 		case u != nil && u.group.Deletion == g.Deletion && (u.state == nil || u.state.Slot.UnixMilli() >= row.Slot):
 			found[g.ID] = u.state
 		case !exists:
-		case json.Unmarshal([]byte(row.State), c) != nil || c.Format != checkpointFormat:
+		case json.Unmarshal([]byte(row.State), c) != nil || c.Format != runner.CheckpointFormat:
 			unreadable = append(unreadable, g)
 		default:
 			found[g.ID] = c

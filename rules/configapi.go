@@ -24,7 +24,7 @@ import (
 // Limits for groups that arrive through the API, besides those of package spec.
 const (
 	maxGroupBytes  = 1 << 20
-	maxTenantBytes = 32 << 20 // The sum of Group.size over the stored groups.
+	maxTenantBytes = 32 << 20 // The sum of Group.Size over the stored groups.
 	maxParsing     = 2        // The number of groups that are parsed at the same time.
 	minInterval    = time.Second
 )

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"herringbone/rules/runner"
 	"herringbone/rules/spec"
 )
 
@@ -17,21 +18,21 @@ const copyEvery = 5 * time.Second
 
 type stateCopy struct {
 	deletion string // Of the group.
-	state    *checkpoint
+	state    *runner.Checkpoint
 	needed   time.Time // When the node last had a reason to retain it.
 }
 
 // keepCopy retains a checkpoint, unless the node has a later one.
-func (m *Manager) keepCopy(g *spec.Group, c *checkpoint) {
+func (m *Manager) keepCopy(g *spec.Group, c *runner.Checkpoint) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if old := m.copies[g.ID]; old == nil || old.deletion != g.Deletion || !old.state.newer(c) {
+	if old := m.copies[g.ID]; old == nil || old.deletion != g.Deletion || !old.state.Newer(c) {
 		m.copies[g.ID] = &stateCopy{deletion: g.Deletion, state: c, needed: time.Now()}
 	}
 }
 
 // localState returns the checkpoint of a group that this node has in memory, or nil.
-func (m *Manager) localState(id, deletion string) *checkpoint {
+func (m *Manager) localState(id, deletion string) *runner.Checkpoint {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if r := m.runners[id]; r != nil && r.Group().Deletion == deletion {

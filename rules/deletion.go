@@ -3,6 +3,7 @@ package rules
 import (
 	"context"
 
+	"herringbone/rules/runner"
 	"herringbone/rules/spec"
 	"herringbone/storage/series"
 )
@@ -10,7 +11,7 @@ import (
 // This file isolates the rules of a deleted tenant from a new tenant with that name. A node that was suspended or disconnected
 // may miss the whole deletion, so a group checks its tenant whenever it has read or is about to write.
 
-// ofCurrentTenants returns copies of the groups with Group.deletion set, except those of tenants that are being deleted.
+// ofCurrentTenants returns copies of the groups with Group.Deletion set, except those of tenants that are being deleted.
 func ofCurrentTenants(groups []*spec.Group, deletions series.Deletions) (current []*spec.Group) {
 	for _, g := range groups {
 		if deletion := deletions[g.Tenant]; deletion != series.Deleting {
@@ -38,7 +39,7 @@ func (m *Manager) DeleteTenant(ctx context.Context, t series.Tenant) error {
 		return err
 	}
 	m.assigning.Lock()
-	stopped := m.stop(func(r *runner) bool { return r.Group().Tenant == t })
+	stopped := m.stop(func(r *runner.Runner) bool { return r.Group().Tenant == t })
 	m.assigning.Unlock()
 	for _, r := range stopped {
 		m.metrics.forget(r.Group())

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"herringbone/internal/work"
+	"herringbone/rules/runner"
 )
 
 // This file lets the nodes of a cluster divide the groups without the catalog database. A node requests the report of a peer
@@ -38,13 +39,13 @@ type Peers interface {
 
 // peerRequest is for the checkpoints of Groups or, if there are none, for the report.
 type peerRequest struct {
-	Groups map[string]string `json:"groups,omitempty"` // From the ID to Group.deletion.
+	Groups map[string]string `json:"groups,omitempty"` // From the ID to Group.Deletion.
 }
 
 type peerResponse struct {
-	Report      report                 `json:"report,omitzero"`
-	Slots       map[string]time.Time   `json:"slots,omitempty"` // The last slot of each running group.
-	Checkpoints map[string]*checkpoint `json:"checkpoints,omitempty"`
+	Report      report                        `json:"report,omitzero"`
+	Slots       map[string]time.Time          `json:"slots,omitempty"` // The last slot of each running group.
+	Checkpoints map[string]*runner.Checkpoint `json:"checkpoints,omitempty"`
 }
 
 // ServeState responds to a peer from memory. m is nil while the node starts.
@@ -58,7 +59,7 @@ func (m *Manager) ServeState(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "invalid request: "+err.Error(), http.StatusBadRequest)
 		return
 	}
-	res := peerResponse{Checkpoints: map[string]*checkpoint{}}
+	res := peerResponse{Checkpoints: map[string]*runner.Checkpoint{}}
 	if len(req.Groups) == 0 {
 		res.Report, res.Slots = *m.report(), m.runningSlots()
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/prometheus/promql"
 
+	"herringbone/rules/runner"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
@@ -21,11 +22,11 @@ func TestExpiredAlertStaysExpired(t *testing.T) {
 		"upgrade from 0.4": func(s *simulation) {
 			s.kill(0)
 			for id, row := range s.checkpoints {
-				var c checkpoint
+				var c runner.Checkpoint
 				if err := json.Unmarshal([]byte(row.State), &c); err != nil {
 					s.t.Fatal(err)
 				}
-				c.Rules[0].Broken, c.Rules[0].Progress = false, progress{}
+				c.Rules[0].Broken, c.Rules[0].Progress = false, runner.SavedRule{}.Progress
 				text, _ := json.Marshal(c)
 				row.State = string(text)
 				s.checkpoints[id] = row

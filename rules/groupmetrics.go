@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"herringbone/internal/instrument"
+	"herringbone/rules/runner"
 	"herringbone/rules/spec"
 	"herringbone/storage/series"
 )
@@ -27,9 +28,9 @@ func newGroupMetrics(f instrument.Factory) *groupMetrics {
 }
 
 func (m *metrics) forget(g *spec.Group) {
-	m.runners.forget(g)
+	m.runners.Forget(g)
 	for _, v := range []*prometheus.GaugeVec{m.failing, m.lastDuration, m.late, m.history, m.senderDelay, m.unrouted} {
-		v.DeleteLabelValues(metricLabels(g)...)
+		v.DeleteLabelValues(runner.MetricLabels(g)...)
 	}
 }
 
@@ -45,7 +46,7 @@ func (m *Manager) measure() {
 		if m.env.SenderFor(m.opts.Limits(t).Alertmanager) == nil {
 			unrouted = s.Alerting
 		}
-		g, ls := m.metrics, metricLabels(r.Group())
+		g, ls := m.metrics, runner.MetricLabels(r.Group())
 		g.failing.WithLabelValues(ls...).Set(float64(s.Failing))
 		g.unrouted.WithLabelValues(ls...).Set(float64(unrouted))
 		g.lastDuration.WithLabelValues(ls...).Set(s.Duration.Seconds())

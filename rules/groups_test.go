@@ -1,13 +1,12 @@
 package rules
 
 import (
-	"context"
 	"math"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"herringbone/rules/spec"
+	"herringbone/rules/runner"
 )
 
 func TestRulesThatReadEachOtherCatchUp(t *testing.T) {
@@ -61,31 +60,9 @@ func TestMovedRuleIsNotMarkedStale(t *testing.T) {
 		time.Sleep(3 * time.Minute)
 		kill()
 		for sample, bits := range w.samples {
-			if bits == math.Float64bits(staleMarker) {
+			if bits == math.Float64bits(runner.StaleMarker) {
 				t.Errorf("%s is a staleness marker", sample)
 			}
-		}
-	})
-}
-
-func TestSlowTemplatesYieldAndTimeOut(t *testing.T) {
-	const slow = `rules: [{alert: A, expr: input, annotations: {a: '{{ range 5000 }}{{ $x := query "input" }}{{ end }}'}}]}`
-	const groups = "{name: a, " + slow + "\n---\n{name: b, " + slow
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "a")
-		w.queryTime = 100 * time.Millisecond
-		m, kill := w.run(groups)
-		defer kill()
-		time.Sleep(3 * time.Minute)
-		ctx, cancel := context.WithTimeout(t.Context(), 2*turnLength)
-		defer cancel()
-		if err := m.env.LiveCapacity.slots.Acquire(ctx, "other", 1); err != nil {
-			t.Errorf("another tenant did not get a turn: %v", err)
-		}
-		g := m.settings.Load().Files[0]
-		states, err := m.states(t.Context(), []*spec.Group{g})
-		if err != nil || states[g.ID] == nil || states[g.ID].Rules[0].Error != errTemplateTimeout.Error() {
-			t.Errorf("%+v, %v", states[g.ID], err)
 		}
 	})
 }

@@ -4,23 +4,24 @@ import (
 	"context"
 	"time"
 
+	"herringbone/rules/runner"
 	"herringbone/rules/spec"
 	"herringbone/storage/series"
 )
 
-// host is all that a runner sees of the Manager. It implements Host.
+// host is all that a runner sees of the Manager. It implements runner.Host.
 type host struct{ m *Manager }
 
-func (h host) Settings() *spec.Settings             { return h.m.settings.Load() }
-func (h host) Graph() *graph                        { return h.m.view.Load().graph }
-func (h host) Deleted(g *spec.Group) bool           { return h.m.deleted(g) }
-func (h host) Publish(g *spec.Group, c *checkpoint) { h.m.checkpoints.put(g, c) }
-func (h host) Evaluating() bool                     { return h.m.evaluating.Load() }
-func (h host) Offline() bool                        { return h.m.offline() }
+func (h host) Settings() *spec.Settings                    { return h.m.settings.Load() }
+func (h host) Graph() *runner.Graph                        { return h.m.view.Load().graph }
+func (h host) Deleted(g *spec.Group) bool                  { return h.m.deleted(g) }
+func (h host) Publish(g *spec.Group, c *runner.Checkpoint) { h.m.checkpoints.put(g, c) }
+func (h host) Evaluating() bool                            { return h.m.evaluating.Load() }
+func (h host) Offline() bool                               { return h.m.offline() }
 
 func (h host) CheckTenant(ctx context.Context, g *spec.Group) error { return h.m.checkTenant(ctx, g) }
 
-func (h host) ProgressOf(ctx context.Context, g *spec.Group, key string) (ruleProgress, bool) {
+func (h host) ProgressOf(ctx context.Context, g *spec.Group, key string) (runner.RuleProgress, bool) {
 	return h.m.progressOf(ctx, g, key)
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"herringbone/internal/work"
 	"herringbone/rules/notify"
+	"herringbone/rules/runner"
 	"herringbone/rules/senders"
 	"herringbone/rules/spec"
 	"herringbone/storage/aggregate"
@@ -42,8 +43,8 @@ type Catalog interface {
 // Options connect a Manager to the rest of the node.
 type Options struct {
 	Catalog Catalog
-	Engine  func() QueryFunc // Returns the current query engine, which a reload can replace.
-	Sink    series.Sink      // If nil, the node serves the API but evaluates nothing.
+	Engine  func() runner.QueryFunc // Returns the current query engine, which a reload can replace.
+	Sink    series.Sink             // If nil, the node serves the API but evaluates nothing.
 	// RepairSink stores results that replace earlier ones. It must not forward them, because most destinations reject a
 	// second value for a timestamp. It is required if Sink is set.
 	RepairSink series.Sink
@@ -73,7 +74,7 @@ type Options struct {
 // Manager knows all rule groups, and evaluates those that are assigned to this node. It is safe for concurrent use.
 type Manager struct {
 	opts        Options
-	env         *Env
+	env         *runner.Env
 	settings    atomic.Pointer[spec.Settings]
 	view        atomic.Pointer[view]
 	parsed      sync.Map // A cache, from catalog.RuleGroup to *Group, for rows that are newer than view. refresh clears it.
@@ -97,7 +98,7 @@ type Manager struct {
 	reporting  *semaphore.Weighted // Held while a report is published, so that an older one cannot overwrite a claim.
 
 	mu         sync.Mutex
-	runners    map[string]*runner         // By group ID. Changed only with assigning held too.
+	runners    map[string]*runner.Runner  // By group ID. Changed only with assigning held too.
 	suspended  map[string]suspendedRunner // Stopped, but not known to be taken over. Their alerts are still renewed.
 	claimed    []string                   // The groups that are starting or running, or whose last checkpoint is still being saved.
 	savedSlots map[string]time.Time       // By group ID: the checkpoint in the catalog, or when the group was first seen.
@@ -115,14 +116,14 @@ type view struct {
 	storedAt  series.Deletions // When stored was last confirmed.
 	groups    []*spec.Group    // Sorted by namespace. Groups in files keep their order.
 	byID      map[string]*spec.Group
-	graph     *graph
+	graph     *runner.Graph
 	remote    sync.Map // A cache, from group ID to *remoteProgress.
 }
 
 // New returns a Manager that does nothing until Run is called.
 func New(o Options, s spec.Settings) (*Manager, error) {
 	m := &Manager{
-		opts: o, runners: map[string]*runner{}, suspended: map[string]suspendedRunner{}, notifier: notify.New(o.Registerer, o.Logger),
+		opts: o, runners: map[string]*runner.Runner{}, suspended: map[string]suspendedRunner{}, notifier: notify.New(o.Registerer, o.Logger),
 		parsing: work.NewFairSemaphore(maxParsing, func(series.Tenant) int64 { return 1 }), senders: senders.New(o.Logger),
 		checking: semaphore.NewWeighted(1), refreshing: semaphore.NewWeighted(1), reporting: semaphore.NewWeighted(1),
 		reports: reportTable{direct: map[string]directReport{}}, copies: map[string]*stateCopy{}, peerSlots: map[string]time.Time{},
@@ -131,11 +132,11 @@ func New(o Options, s spec.Settings) (*Manager, error) {
 	m.checkpoints = &checkpoints{catalog: o.Catalog, checkTenant: m.checkTenant, saving: semaphore.NewWeighted(1), unsaved: map[string]*unsavedCheckpoint{}}
 	m.view.Store(&view{})
 	m.metrics = newMetrics(m)
-	m.env = &Env{
+	m.env = &runner.Env{
 		Engine: o.Engine, Sink: o.Sink, RepairSink: o.RepairSink, Retained: o.Retained, Limits: o.Limits,
 		MultiTenant: o.MultiTenant, Aggregates: o.Aggregates, Logger: o.Logger,
-		LiveCapacity: newCapacity(o.MaxConcurrency), BackgroundCapacity: newCapacity(o.MaxConcurrency / 4),
-		Memory: newStateMemory(maxStateBytes), Senders: m.senders, SenderFor: m.notifier.Sender, Metrics: m.metrics.runners,
+		LiveCapacity: runner.NewCapacity(o.MaxConcurrency), BackgroundCapacity: runner.NewCapacity(o.MaxConcurrency / 4),
+		Memory: runner.NewStateMemory(runner.MaxStateBytes), Senders: m.senders, SenderFor: m.notifier.Sender, Metrics: m.metrics.runners,
 	}
 	return m, m.Configure(s)
 }
@@ -202,7 +203,7 @@ func (m *Manager) refresh(ctx context.Context) (*view, error) {
 	slices.SortFunc(stored, func(a, b *spec.Group) int { return cmp.Compare(a.Name, b.Name) })
 	v.groups = ofCurrentTenants(slices.Concat(v.settings.Files, stored), v.deletions)
 	slices.SortStableFunc(v.groups, func(a, b *spec.Group) int { return cmp.Compare(a.Namespace, b.Namespace) })
-	v.graph = newGraph(v.groups, v.settings)
+	v.graph = runner.NewGraph(v.groups, v.settings)
 	v.byID = make(map[string]*spec.Group, len(v.groups))
 	for _, g := range v.groups {
 		v.byID[g.ID] = g
@@ -260,7 +261,7 @@ func (m *Manager) evaluatedGroupsOf(ctx context.Context, tenants []series.Tenant
 		defer cancel()
 		v, err = m.refresh(ctx)
 	}
-	if v.complete && temporary(err) {
+	if v.complete && runner.Temporary(err) {
 		err = nil
 	}
 	return slices.DeleteFunc(v.groupsOf(tenants), m.deleted), err

@@ -7,11 +7,12 @@ import (
 	"time"
 
 	"herringbone/internal/instrument"
+	"herringbone/rules/runner"
 )
 
 type metrics struct {
 	*groupMetrics
-	runners *runnerMetrics
+	runners *runner.Metrics
 }
 
 func newMetrics(m *Manager) *metrics {
@@ -25,7 +26,7 @@ func newMetrics(m *Manager) *metrics {
 	f.GaugeFunc("overdue_seconds", "How long the most delayed rule group's next evaluation is overdue, whichever node evaluates it. On its own node, a rule that keeps failing because data is unavailable also counts.", func() float64 {
 		return m.overdue(time.Now()).Seconds()
 	})
-	return &metrics{groupMetrics: newGroupMetrics(f), runners: newRunnerMetrics(f)}
+	return &metrics{groupMetrics: newGroupMetrics(f), runners: runner.NewMetrics(m.opts.Registerer)}
 }
 
 // readSlots notes how far each group has been evaluated, so that overdue also covers groups that no node evaluates.
@@ -82,10 +83,17 @@ func (m *Manager) overdue(now time.Time) (most time.Duration) {
 			c := r.Latest()
 			last = c.Slot
 			for i := range c.Rules {
-				most = max(most, c.Rules[i].stalledFor(now))
+				most = max(most, c.Rules[i].StalledFor(now))
 			}
 		}
 		most = max(most, now.Sub(last)-g.Schedule(v.settings).Interval)
 	}
 	return most
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
 }

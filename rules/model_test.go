@@ -13,6 +13,7 @@ import (
 
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
+	"herringbone/rules/runner"
 )
 
 const modelGroups = `
@@ -282,7 +283,7 @@ func TestLostSenderFiresAbsentAlert(t *testing.T) {
 		{"one of several", func(*simulation) {}, 90 * time.Second, 185 * time.Second},
 		{"with all others", func(s *simulation) { s.setSpeed(0, jobs...) }, 4 * time.Minute, 305 * time.Second},
 		{"removed before a restart", func(s *simulation) {
-			s.nodes[0].Observe("t", scrape("b", time.Now(), staleMarker))
+			s.nodes[0].Observe("t", scrape("b", time.Now(), runner.StaleMarker))
 			time.Sleep(15 * time.Second)
 			s.restartAll(func() { time.Sleep(2 * time.Minute) })
 		}, 0, 2 * time.Minute},

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"herringbone/internal/work"
+	"herringbone/rules/runner"
 	"herringbone/rules/spec"
 )
 
@@ -114,7 +115,7 @@ func (m *Manager) evaluateWhileAvailable(ctx context.Context) {
 	m.assigning.Lock()
 	defer m.assigning.Unlock()
 	m.evaluating.Store(false)
-	m.suspend(ctx, m.stop(func(*runner) bool { return true }))
+	m.suspend(ctx, m.stop(func(*runner.Runner) bool { return true }))
 	m.claim()
 	m.checkpoints.dropUnsaved() // By the time the catalog is reachable again, their tenants may have been deleted.
 }
@@ -131,14 +132,14 @@ func (a *assignment) update(ctx context.Context) error {
 	defer a.assigning.Unlock()
 	defer a.claim()
 	defer a.measure()
-	limited, cancel := context.WithTimeout(ctx, writeTimeout)
+	limited, cancel := context.WithTimeout(ctx, runner.WriteTimeout)
 	defer cancel()
 	v, p := a.view.Load(), a.peers()
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	var lost []*runner
-	for _, r := range a.stop(func(r *runner) bool {
+	var lost []*runner.Runner
+	for _, r := range a.stop(func(r *runner.Runner) bool {
 		g := v.byID[r.Group().ID]
 		return g == nil || g.Deletion != r.Group().Deletion || g.Definition() != r.Group().Definition() || g.Schedule(v.settings) != r.Schedule() || !p.owns(g)
 	}) {
@@ -161,12 +162,12 @@ func (a *assignment) update(ctx context.Context) error {
 }
 
 type suspendedRunner struct {
-	runner *runner
+	runner *runner.Runner
 	since  time.Time
 }
 
 // suspend saves the state of stopped runners for their next owner.
-func (m *Manager) suspend(ctx context.Context, stopped []*runner) {
+func (m *Manager) suspend(ctx context.Context, stopped []*runner.Runner) {
 	if len(stopped) == 0 && ctx.Err() == nil {
 		return
 	}
@@ -238,13 +239,13 @@ func (a *assignment) takeOver(ctx context.Context, groups []*spec.Group) error {
 		return err
 	}
 	a.expired = true
-	limited, cancel := cancelWhen(ctx, a.offline, writeTimeout)
+	limited, cancel := cancelWhen(ctx, a.offline, runner.WriteTimeout)
 	defer cancel()
 	return a.opts.Catalog.ExpireRuleCheckpoints(limited)
 }
 
-func (a *assignment) start(ctx context.Context, g *spec.Group, from *checkpoint, previous *runner) {
-	r := newRunner(ctx, a.env, host{a.Manager}, g, from, previous)
+func (a *assignment) start(ctx context.Context, g *spec.Group, from *runner.Checkpoint, previous *runner.Runner) {
+	r := runner.New(ctx, a.env, host{a.Manager}, g, from, previous)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.runners[g.ID] = r
@@ -255,7 +256,7 @@ func (a *assignment) start(ctx context.Context, g *spec.Group, from *checkpoint,
 
 // stop stops and returns the runners that match. The caller holds assigning. It waits only briefly for a query that is slow
 // to end, whose result is discarded.
-func (m *Manager) stop(match func(*runner) bool) (stopped []*runner) {
+func (m *Manager) stop(match func(*runner.Runner) bool) (stopped []*runner.Runner) {
 	for _, r := range m.runners {
 		if match(r) {
 			r.Cancel()

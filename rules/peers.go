@@ -8,6 +8,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"herringbone/rules/runner"
 	"herringbone/rules/senders"
 	"herringbone/rules/spec"
 	"herringbone/storage/catalog"
@@ -254,7 +255,7 @@ func parseReport(text string) (r *report, ok bool) {
 // restoreSenders recalls which senders there were when any node was last available, so that rules wait for their backlog
 // after an outage of all nodes. It therefore reads expired reports too, including this node's own.
 func (m *Manager) restoreSenders(ctx context.Context) error {
-	list, err := m.opts.Catalog.Descriptions(ctx, reportPrefix, maxRenewal)
+	list, err := m.opts.Catalog.Descriptions(ctx, reportPrefix, runner.MaxRenewal)
 	latest := new(report)
 	for _, d := range list {
 		r, ok := parseReport(d.About)

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"herringbone/rules/runner"
 	"herringbone/rules/spec"
 )
 
@@ -12,11 +13,11 @@ import (
 type remoteProgress struct {
 	mu    sync.Mutex
 	read  time.Time
-	rules map[string]ruleProgress // nil until its checkpoint has been looked up.
+	rules map[string]runner.RuleProgress // nil until its checkpoint has been looked up.
 }
 
 // progressOf returns the progress of a rule on any node. A rule that has never been started has none.
-func (m *Manager) progressOf(ctx context.Context, g *spec.Group, key string) (p ruleProgress, exists bool) {
+func (m *Manager) progressOf(ctx context.Context, g *spec.Group, key string) (p runner.RuleProgress, exists bool) {
 	m.mu.Lock()
 	r := m.runners[g.ID]
 	m.mu.Unlock()

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 	"golang.org/x/sync/semaphore"
 
+	"herringbone/rules/runner"
 	"herringbone/rules/spec"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/catalog"
@@ -30,7 +31,7 @@ func (w *world) count() (n int) {
 	return n
 }
 
-func (w *world) state(m *Manager) *checkpoint {
+func (w *world) state(m *Manager) *runner.Checkpoint {
 	g := m.settings.Load().Files[0]
 	states, err := m.states(w.t.Context(), []*spec.Group{g})
 	if err != nil || states[g.ID] == nil {
@@ -126,47 +127,18 @@ func TestShorterOffsetLeavesNoGap(t *testing.T) {
 	})
 }
 
-func TestInputsAreMatchedByLabels(t *testing.T) {
-	for expr, want := range map[string]int{
-		`r`: 1, `r{g="1"}`: 1, `r{g="2"}`: 0, `r{g!="1"}`: 0, `r{x="2"}`: 1, `r{g=~"1|2"}`: 1, `{g="1"}`: 3, `{__name__=~"r|s"}`: 1,
-		`ALERTS{alertname="A",t="x"}`: 1, `ALERTS{alertname="B"}`: 0,
-	} {
-		groups := settingsWith(t, "{name: a, rules: [{record: x, expr: '"+expr+"'}]}\n---\n"+
-			"{name: b, rules: [{record: r, expr: up, labels: {g: '1'}}, {alert: A, expr: up, labels: {t: '{{ 1 }}'}}]}").Files
-		if got := len(findInputs(&groups[0].ParsedRules[0], writersOf(groups[1:])["t"])); got != want {
-			t.Errorf("%s: %d inputs", expr, got)
-		}
+func TestTotalSizeOfGroupsIsLimited(t *testing.T) {
+	m := &Manager{}
+	large, v := &spec.Group{Namespace: "new", Size: spec.MaxExpandedBytes}, &view{stored: map[catalog.RuleGroup]*spec.Group{}}
+	m.view.Store(v)
+	var rows []catalog.RuleGroup
+	for i := range maxTenantBytes / spec.MaxExpandedBytes {
+		rows = append(rows, catalog.RuleGroup{Name: fmt.Sprint(i)})
+		v.stored[rows[i]] = large
 	}
-}
-
-func TestTenantMemoryIsLimited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "abcdefghij")
-		m, kill := w.run("{name: g, rules: [{alert: A, expr: input}, {alert: B, expr: input}, {record: r, expr: input, labels: {a: " + strings.Repeat("x", 500) + "}}]}")
-		m.env.Memory.mu.Lock()
-		m.env.Memory.limit = 12_000
-		m.env.Memory.mu.Unlock()
-		time.Sleep(3 * time.Minute)
-		for i, r := range w.state(m).Rules {
-			if strings.Contains(r.Error, "of memory") != (i > 0) {
-				t.Errorf("rule %d: error %q", i, r.Error)
-			}
-		}
-		if kill(); len(m.env.Memory.used) > 0 {
-			t.Errorf("still reserved: %v", m.env.Memory.used)
-		}
-
-		large, v := &spec.Group{Namespace: "new", Size: spec.MaxExpandedBytes}, &view{stored: map[catalog.RuleGroup]*spec.Group{}}
-		m.view.Store(v)
-		var rows []catalog.RuleGroup
-		for i := range maxTenantBytes / spec.MaxExpandedBytes {
-			rows = append(rows, catalog.RuleGroup{Name: fmt.Sprint(i)})
-			v.stored[rows[i]] = large
-		}
-		if m.checkTotalSize(large, rows[1:]) != nil || m.checkTotalSize(large, rows) == nil {
-			t.Error("the total size of the groups is not limited correctly")
-		}
-	})
+	if m.checkTotalSize(large, rows[1:]) != nil || m.checkTotalSize(large, rows) == nil {
+		t.Error("the total size of the groups is not limited correctly")
+	}
 }
 
 type smallCatalog struct{ worldCatalog }
@@ -183,8 +155,8 @@ func (c smallCatalog) SaveRuleCheckpoints(ctx context.Context, list []catalog.Ru
 func TestLargeCheckpointDoesNotBlockOthers(t *testing.T) {
 	w := newWorld(t, "")
 	s := &checkpoints{saving: semaphore.NewWeighted(1), catalog: smallCatalog{worldCatalog{world: w}}, checkTenant: func(context.Context, *spec.Group) error { return nil }, unsaved: map[string]*unsavedCheckpoint{}}
-	s.put(&spec.Group{ID: "large"}, &checkpoint{Rules: []savedRule{{Key: strings.Repeat("x", maxSharedBytes)}}})
-	s.put(&spec.Group{ID: "small"}, &checkpoint{})
+	s.put(&spec.Group{ID: "large"}, &runner.Checkpoint{Rules: []runner.SavedRule{{Key: strings.Repeat("x", maxSharedBytes)}}})
+	s.put(&spec.Group{ID: "small"}, &runner.Checkpoint{})
 	if err := s.save(t.Context()); err == nil || len(w.checkpoints) != 1 || len(s.unsaved) != 1 {
 		t.Errorf("%d saved, %d unsaved, %v", len(w.checkpoints), len(s.unsaved), err)
 	}
@@ -214,25 +186,13 @@ func TestBackfillOfRunningGroup(t *testing.T) {
 
 func TestBackfillStatuses(t *testing.T) {
 	for want, err := range map[int]error{
-		http.StatusUnprocessableEntity: errors.Join(QueryError{}, series.ErrInvalid),
-		http.StatusConflict:            errors.Join(nil, HiddenError{}),
+		http.StatusUnprocessableEntity: errors.Join(runner.QueryError{}, series.ErrInvalid),
+		http.StatusConflict:            errors.Join(nil, runner.HiddenError{}),
 		http.StatusServiceUnavailable:  series.ErrOverload,
 	} {
 		if got, _ := status.Of(withBackfillStatus(err)); got != want {
 			t.Errorf("got %d, want %d", got, want)
 		}
-	}
-}
-
-func TestBackfillOrder(t *testing.T) {
-	groups := settingsWith(t, `{name: g, rules: [{record: d, expr: c + d}, {alert: A, expr: d}, {record: a, expr: up}, {record: x, expr: z}]}
----
-{name: h, rules: [{record: b, expr: a}, {record: c, expr: b}, {record: z, expr: x}]}
----
-{name: i, rules: [{record: f, expr: e}, {record: e, expr: up}, {record: p, expr: q}, {record: q, expr: p}]}`).Files
-	var order string
-	if VisitInBackfillOrder(groups, func(g *spec.Group, i int) { order += g.Rules[i].Record }); order != "abcdzxefpq" {
-		t.Errorf("the order is %s", order)
 	}
 }
 

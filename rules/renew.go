@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"herringbone/rules/runner"
 )
 
 // suspendedRenewal is the minimum time for which a node renews the alerts of a group that no node can run.
@@ -22,7 +24,7 @@ func (m *Manager) renewAll(ctx context.Context) {
 		return v.byID[id] == nil || takenOver || time.Since(s.since) > max(v.settings.MaxCatchUp, suspendedRenewal)
 	})
 	runners := slices.Collect(maps.Values(m.runners))
-	var stopped []*runner
+	var stopped []*runner.Runner
 	for _, s := range m.suspended {
 		stopped = append(stopped, s.runner)
 	}

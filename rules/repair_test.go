@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"herringbone/rules/spec"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
@@ -86,20 +85,6 @@ func TestRepairWritesNothingOnceADeleteHasBegun(t *testing.T) {
 	})
 }
 
-func TestReadersSkipWhatWasTooOldToRepair(t *testing.T) {
-	now := time.Now().Truncate(time.Minute)
-	r := &runner{schedule: spec.Schedule{Interval: time.Minute}}
-	st := &ruleState{RuleDefinition: &spec.RuleDefinition{}, progress: progressAt(now), repair: repairState{Round: now, Next: now.Add(-65 * time.Minute)}}
-	st.Record = "r:raw"
-	st.repairer.rule = newRule(st.RuleDefinition)
-	r.env, r.group = &Env{Memory: newStateMemory(maxStateBytes)}, &spec.Group{FromFile: true}
-	r.updateRepair(st, horizon{Settings: &spec.Settings{MaxCatchUp: time.Hour}, now: now, arrived: now}, now)
-	inputs := sources{{ruleProgress: ruleProgress{repair: st.repair}, schedule: r.schedule}}
-	if got, want := inputs.firstConsistent(15*time.Minute), now.Add(-44*time.Minute); !got.Equal(want) {
-		t.Errorf("a reader of 15 minutes is repaired from %v, want %v", got, want)
-	}
-}
-
 // A repair cannot remove the old pod from the results of minutes 6 and 7, so the new one must not be visible next to it. Minute 5
 // could be corrected, but a counter would then fall back at minute 6.
 func TestRepairDoesNotMixOldAndNewSeries(t *testing.T) {
@@ -125,13 +110,6 @@ func TestRepairDoesNotMixOldAndNewSeries(t *testing.T) {
 			}
 		})
 	})
-}
-
-func TestOutputSelector(t *testing.T) {
-	d := settingsWith(t, `{name: g, labels: {team: 'a"b'}, rules: [{record: 'r:x', expr: x, labels: {q: "0.9"}}]}`).Files[0].ParsedRules[0]
-	if got, want := outputSelector(&d), `{__name__="r:x",q="0.9",team="a\"b"}`; got != want {
-		t.Errorf("got %s, want %s", got, want)
-	}
 }
 
 func TestCompletedDeleteNeedNotHaveBeenSeen(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
+	"herringbone/rules/runner"
 	"herringbone/rules/senders"
 )
 
@@ -15,11 +16,11 @@ func TestRepairOutcomes(t *testing.T) {
 		name, expr, want string
 		disabled         bool
 	}{
-		{name: "plain rule", expr: "raw", want: repairCorrected},
-		{name: "replaced pod", expr: "rollout", want: repairPartial},
-		{name: "fixed time", expr: "raw @ 100", want: repairSkipped},
-		{name: "turned off", expr: "raw", disabled: true, want: repairSkipped},
-		{name: "too slow", expr: "slowrange", want: repairFailed},
+		{name: "plain rule", expr: "raw", want: runner.RepairCorrected},
+		{name: "replaced pod", expr: "rollout", want: runner.RepairPartial},
+		{name: "fixed time", expr: "raw @ 100", want: runner.RepairSkipped},
+		{name: "turned off", expr: "raw", disabled: true, want: runner.RepairSkipped},
+		{name: "too slow", expr: "slowrange", want: runner.RepairFailed},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -37,12 +38,12 @@ func TestRepairOutcomes(t *testing.T) {
 				s.setSpeed(100, "b")
 				s.awaitRepair()
 				time.Sleep(2 * senders.RepairEvery)
-				for _, outcome := range []string{repairCorrected, repairPartial, repairSkipped, repairFailed} {
+				for _, outcome := range []string{runner.RepairCorrected, runner.RepairPartial, runner.RepairSkipped, runner.RepairFailed} {
 					want := 0.0
 					if outcome == c.want {
 						want = 1
 					}
-					if got := testutil.ToFloat64(s.nodes[0].env.Metrics.repairs.WithLabelValues(outcome)); got != want {
+					if got := testutil.ToFloat64(s.nodes[0].env.Metrics.Repairs.WithLabelValues(outcome)); got != want {
 						t.Errorf("%v repairs are %s, want %v", got, outcome, want)
 					}
 				}

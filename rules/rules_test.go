@@ -8,7 +8,6 @@ import (
 	"math"
 	"net/url"
 	"os"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -24,6 +23,7 @@ import (
 
 	"herringbone/internal/tier"
 	"herringbone/internal/work"
+	"herringbone/rules/runner"
 	"herringbone/rules/spec"
 	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
@@ -37,9 +37,10 @@ type world struct {
 	start     time.Time
 	script    []string
 	fromFiles bool             // Otherwise, groups behave like those of the API.
-	engine    QueryFunc        // Replaces the script if it is set.
+	engine    runner.QueryFunc // Replaces the script if it is set.
 	prepare   func(*Options)   // Called before a manager is created.
 	sender    promrules.Sender // Replaces all Alertmanagers if it is set.
+	memory    int64            // Replaces the limit for the state of rules if it is set.
 
 	mu                 sync.Mutex
 	down               bool
@@ -226,7 +227,7 @@ func (w *world) run(group string) (m *Manager, kill func()) {
 		g.FromFile = w.fromFiles
 	}
 	o := Options{
-		Catalog: worldCatalog{world: w}, Engine: func() QueryFunc { return w.query }, Sink: w, RepairSink: w,
+		Catalog: worldCatalog{world: w}, Engine: func() runner.QueryFunc { return w.query }, Sink: w, RepairSink: w,
 		Available: func(context.Context) error { return w.locked(func() {}) }, Limits: func(series.Tenant) *limits.Limits { return &limits.Limits{} },
 		CatalogOutage: func() error { return nil },
 		Deletions:     w.knownDeletions, ConfirmDeletions: w.confirmDeletions, Retained: w.retainedFor,
@@ -238,6 +239,9 @@ func (w *world) run(group string) (m *Manager, kill func()) {
 	m, err := New(o, s)
 	if err != nil {
 		w.t.Fatal(err)
+	}
+	if w.memory > 0 {
+		m.env.Memory = runner.NewStateMemory(w.memory)
 	}
 	if w.sender != nil {
 		m.env.SenderFor = func(string) promrules.Sender { return w.sender }
@@ -371,7 +375,7 @@ func TestRemovedRulesAreMarkedStale(t *testing.T) {
 			markers := 0
 			_ = w.locked(func() {
 				for _, bits := range w.samples {
-					if bits == math.Float64bits(staleMarker) {
+					if bits == math.Float64bits(runner.StaleMarker) {
 						markers++
 					}
 				}
@@ -411,52 +415,4 @@ func TestPanicFailsOnlyTheRule(t *testing.T) {
 			t.Errorf("%+v, %v", states[g.ID], err)
 		}
 	})
-}
-
-func TestMeteredTemplates(t *testing.T) {
-	expand := func(text string, meter bool) string {
-		s := settingsWith(t, fmt.Sprintf("{name: g, rules: [{alert: A, expr: up, annotations: {a: %q}}]}", text))
-		d := &s.Files[0].ParsedRules[0]
-		if !meter {
-			d.Metered = nil
-		}
-		sample := promql.Sample{Metric: labels.FromStrings("instance", "host:80"), F: 1234.5}
-		_, notes, err := (&templates{evaluation: &evaluation{Settings: &s, yield: func() {}, query: constant(slices.Repeat(promql.Vector{sample}, 3))}}).apply(t.Context(), d, sample)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return notes.Get("a")
-	}
-	for _, text := range []string{
-		`{{ $labels.instance | stripPort }} "is" {{ $value | printf "%.2f" }}{{ $labels.missing }} { {{- humanize $value }} {{ $labels }}`,
-		`{{ range $i, $s := query "up" }}{{ if eq $i 1 }}{{ continue }}{{ else if gt $s.Value 2.0 }}{{ .Labels.instance }}{{ end }}{{ end }}`,
-		`{{ define "x" }}{{ .arg0 }}{{ end }}{{ template "x" (args (query "up" | first).Value) }}{{/* comment */}}`,
-		`{{ printf "*%.1f%%* %s%%3E%%201000" $value "a" }}{{ define "x" }}{{ end }}{{ range 5000 }}{{ template "x" }}{{ end }}`,
-		`{{ match "^h.*:[0-9]{2}$" $labels.instance }} {{ match "x" $labels.instance }}`,
-		`{{ $a := "x" }}{{ with $labels.instance }}{{ $a = reReplaceAll "(.*):.*" "$1" . }}{{ end }}{{ $a }} {{ ($value | toTime).Format "2006" }}`,
-	} {
-		if want, got := expand(text, false), expand(text, true); got != want || strings.Contains(got, "error") {
-			t.Errorf("%s: got %q, want %q", text, got, want)
-		}
-	}
-	for _, text := range []string{`{{ printf "%900000d" 1 }}`, `{{ printf "%5%%900000d" 1 }}`, `{{ printf "%*d" 5 1 }}`} {
-		if got := expand(text, true); !strings.Contains(got, "the width and precision in a printf format must be constants below 1000") {
-			t.Errorf("%s: got %.200q", text, got)
-		}
-	}
-	for _, text := range []string{
-		`{{ range 1000000 }}{{ end }}`,
-		`{{ $a := "x" }}{{ range 24 }}{{ $a = print $a $a }}{{ end }}`,
-		`{{ $a := 1 }}{{ range 20 }}{{ $a = args $a $a }}{{ end }}`,
-		`{{ define "x" }}{{ template "x" . }}{{ end }}{{ template "x" 1 }}`,
-		`{{ define "x" }}{{ template "x" }}{{ end }}{{ template "x" }}`,
-		`{{ $a := printf "%999d" 1 }}{{ match "` + strings.Repeat(".{1000}", 100) + `" $a }}`,
-		`{{ $a := printf "%999d" 1 }}{{ reReplaceAll "` + strings.Repeat(".{1000}", 100) + `" "" $a }}`,
-		`{{ $a := printf "%999d%999d%999d%999d" 1 1 1 1 }}{{ reReplaceAll ".*x|." "" $a }}`,
-		`{{ $a := printf "%999d%999d%999d" 1 1 1 }}{{ reReplaceAll "" $a $a }}`,
-	} {
-		if got := expand(text, true); !strings.Contains(got, "the template exceeds its limit of 4 MiB of intermediate results") {
-			t.Errorf("%s: got %.200q", text, got)
-		}
-	}
 }

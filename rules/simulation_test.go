@@ -333,3 +333,10 @@ func (s *simulation) checkHistory() {
 		}
 	}
 }
+
+func earlier(a, b time.Time) time.Time {
+	if a.Before(b) {
+		return a
+	}
+	return b
+}

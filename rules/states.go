@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"herringbone/rules/runner"
 	"herringbone/rules/spec"
 	"herringbone/storage/series"
 )
@@ -23,17 +24,17 @@ const (
 var errOffline = series.Errorf(series.ErrNotReady, "the state of some rule groups is unknown because the catalog database is unavailable")
 
 // stateSet has checkpoints by group ID.
-type stateSet map[string]*checkpoint
+type stateSet map[string]*runner.Checkpoint
 
 // offer adds a checkpoint, which may be nil, unless the set has one that is as far on.
-func (s stateSet) offer(id string, c *checkpoint) {
-	if c != nil && c.Format == checkpointFormat && (s[id] == nil || c.newer(s[id])) {
+func (s stateSet) offer(id string, c *runner.Checkpoint) {
+	if c != nil && c.Format == runner.CheckpointFormat && (s[id] == nil || c.Newer(s[id])) {
 		s[id] = c
 	}
 }
 
 // lateBy reports whether a group has no checkpoint, or its next one has been due for longer than d.
-func (m *Manager) lateBy(g *spec.Group, c *checkpoint, d time.Duration) bool {
+func (m *Manager) lateBy(g *spec.Group, c *runner.Checkpoint, d time.Duration) bool {
 	return c == nil || time.Since(g.Schedule(m.settings.Load()).After(c.Slot)) > d
 }
 
@@ -41,9 +42,9 @@ func (m *Manager) lateBy(g *spec.Group, c *checkpoint, d time.Duration) bool {
 func (m *Manager) knownStates(ctx context.Context, groups []*spec.Group) (found stateSet, unreadable []*spec.Group, err error) {
 	found, err = stateSet{}, errOffline
 	if !m.withoutDatabase() {
-		ctx, cancel := cancelWhen(ctx, m.withoutDatabase, writeTimeout)
+		ctx, cancel := cancelWhen(ctx, m.withoutDatabase, runner.WriteTimeout)
 		defer cancel()
-		var saved map[string]*checkpoint
+		var saved map[string]*runner.Checkpoint
 		saved, unreadable, err = m.checkpoints.load(ctx, groups)
 		maps.Copy(found, saved)
 		if errors.Is(err, context.Canceled) {
@@ -127,7 +128,7 @@ func (m *Manager) loadUncopied(ctx context.Context, groups []*spec.Group, found 
 	if len(groups) == 0 {
 		return nil, nil
 	}
-	ctx, cancel := cancelWhen(ctx, m.databaseDown, writeTimeout)
+	ctx, cancel := cancelWhen(ctx, m.databaseDown, runner.WriteTimeout)
 	defer cancel()
 	saved, unreadable, err := m.checkpoints.load(ctx, groups)
 	maps.Copy(found, saved)

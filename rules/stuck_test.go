@@ -29,7 +29,7 @@ func TestStuckRulesAreVisible(t *testing.T) {
 		if rule.Health != promrules.HealthBad || !strings.Contains(rule.LastError, "has not stopped at its timeout of 2m0s") {
 			t.Errorf("the health is %s: %s", rule.Health, rule.LastError)
 		}
-		if missed := testutil.ToFloat64(m.env.Metrics.missed); missed != 8 {
+		if missed := testutil.ToFloat64(m.env.Metrics.Missed); missed != 8 {
 			t.Errorf("%v evaluations were counted as missed", missed)
 		}
 		if late := m.overdue(time.Now()); late < 5*time.Minute { // HerringboneRulesStalled fires by then.

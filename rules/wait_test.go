@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"herringbone/internal/seed"
+	"herringbone/rules/runner"
 	"herringbone/rules/senders"
-	"herringbone/rules/spec"
 )
 
 // An incident begins while the tenant is cut off, and the backlog then arrives at twice the normal rate.
@@ -101,7 +101,7 @@ func TestCatchUpEvaluatesOnlyTheGap(t *testing.T) {
 		time.Sleep(4 * time.Minute)
 		s.restartAll(func() { time.Sleep(3 * time.Minute) })
 		time.Sleep(30 * time.Minute)
-		if i := slices.IndexFunc(s.state(s.nodes[0]).Rules, func(r savedRule) bool { return r.Progress.Filled.Before(r.Progress.Last) }); i >= 0 {
+		if i := slices.IndexFunc(s.state(s.nodes[0]).Rules, func(r runner.SavedRule) bool { return r.Progress.Filled.Before(r.Progress.Last) }); i >= 0 {
 			t.Errorf("rule %d still has a gap", i)
 		}
 	})
@@ -109,14 +109,19 @@ func TestCatchUpEvaluatesOnlyTheGap(t *testing.T) {
 
 // The limit has room for one copy of the rules' series, but not for two.
 func TestRepairHasItsOwnMemory(t *testing.T) {
+	const limit = 480
 	synctest.Test(t, func(t *testing.T) {
-		s := simulate(t, 1, oneRawRule)
+		s := simulate(t, 1, oneRawRule, func(s *simulation) { s.memory = limit / 2 })
+		defer s.stop()
+		time.Sleep(2 * time.Minute)
+		if err := s.state(s.nodes[0]).Rules[0].Error; !strings.Contains(err, "of memory") {
+			t.Fatalf("one copy fits into half of the limit: the error is %q", err)
+		}
+	})
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 1, oneRawRule, func(s *simulation) { s.memory = limit })
 		defer s.stop()
 		time.Sleep(4 * time.Minute)
-		memory := s.nodes[0].env.Memory
-		memory.mu.Lock()
-		memory.limit = memory.used[allowance{tenant: "t"}] * 3 / 2
-		memory.mu.Unlock()
 		s.setSpeed(0, "b")
 		time.Sleep(3 * time.Minute)
 		s.setSpeed(100, "b")
@@ -136,17 +141,4 @@ func TestRepairRoundIsSavedBetweenSlots(t *testing.T) {
 			t.Errorf("the saved round is %v, want %v", saved, round)
 		}
 	})
-}
-
-// The catch-up lane does not repeat the live slots after a gap, so a repair has to wait for it and then continue.
-func TestRepairContinuesBeyondGap(t *testing.T) {
-	now := time.Now()
-	r := &runner{schedule: spec.Schedule{Interval: time.Minute}}
-	st := &ruleState{RuleDefinition: &settingsWith(t, oneRawRule).Files[0].ParsedRules[0]}
-	st.repairer.rule, r.group = newRule(st.RuleDefinition), &spec.Group{FromFile: true}
-	st.Filled, st.Last, st.repair.Next = now.Add(-10*time.Minute), now, now.Add(-5*time.Minute)
-	r.updateRepair(st, horizon{Settings: &spec.Settings{MaxCatchUp: time.Hour}, now: now, arrived: now}, st.repair.Round)
-	if !st.repair.active() {
-		t.Error("the repair ended at the gap")
-	}
 }

@@ -16,6 +16,7 @@ import (
 	"herringbone/adapter/config"
 	"herringbone/ring"
 	"herringbone/rules"
+	"herringbone/rules/runner"
 	"herringbone/rules/spec"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
@@ -57,7 +58,7 @@ func (n *node) openRules() error {
 	o := rules.Options{
 		Catalog: n.dir.Catalog, Aggregates: n.store, MaxConcurrency: n.cfg.Rules.MaxConcurrency, Registerer: n.registry, Logger: n.log,
 		Node: n.dir.Node, Cluster: n.cfg.Cluster.Replicas > 1, Zone: n.cfg.Cluster.Zone,
-		Engine:    func() rules.QueryFunc { return n.promql.Load().Evaluate },
+		Engine:    func() runner.QueryFunc { return n.promql.Load().Evaluate },
 		Available: n.canEvaluateRules, CatalogOutage: n.dir.Catalog.Away,
 		Limits:    func(t series.Tenant) *limits.Limits { return n.tenantLimits.Load().of(t) },
 		Retained:  func(t series.Tenant) time.Duration { return n.tenantLimits.Load().config.Retained(t) },

@@ -18,7 +18,7 @@ import (
 )
 
 // Rules run on schedule, whatever a single sender does. They wait only after an interruption that affects all senders of
-// a tenant: an outage, in which no node is available for longer than minOutage, or a silence of the whole tenant. Each
+// a tenant: an outage, in which no node is available for longer than MinOutage, or a silence of the whole tenant. Each
 // sender is in one of three states:
 //
 //	ignored -> steady   it has been on time for the length of the query offset

@@ -21,7 +21,7 @@ type expression struct {
 	readsMore bool // It may read series that its selectors do not match.
 	usesTime  bool // It calls a function whose result can depend on the time of the query.
 	UsesRange bool // It refers to the start, end or step of the query.
-	// Reach bounds how far before the time of the query it reads, without the lookback. It is not valid if unbounded is set.
+	// Reach bounds how far before the time of the query it reads, without the lookback. It is not valid if Unbounded is set.
 	Reach     time.Duration
 	Unbounded bool
 }
@@ -251,7 +251,7 @@ func (p *recordingParser) ParseExpr(text string) (_ parser.Expr, err error) {
 // evaluation, where its owner can see and correct it, and the rest of its group keeps running.
 type LenientParser struct{ parser.Parser }
 
-// rejectedExpr stands for an expression that lenientParser could not parse.
+// rejectedExpr stands for an expression that LenientParser could not parse.
 var rejectedExpr parser.Expr = &parser.NumberLiteral{}
 
 // ParseExpr implements parser.Parser.

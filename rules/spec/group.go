@@ -415,7 +415,7 @@ func (g *Group) WithDefinition(definition string) *Group {
 	return other
 }
 
-// WithDeletion returns a copy of a group that belongs to one incarnation of its tenant. See Group.Deletion.
+// WithDeletion returns a copy of a group with another Deletion.
 func (g *Group) WithDeletion(deletion string) *Group {
 	own := *g
 	own.Deletion = deletion

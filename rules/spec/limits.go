@@ -16,7 +16,7 @@ const (
 	maxProblems      = 20 // Validation stops after this many errors.
 )
 
-// What Group.size adds to the text.
+// What Group.Size adds to the text.
 const (
 	groupOverhead   = 4 << 10
 	ruleOverhead    = 256

@@ -1,0 +1,9 @@
+package runner
+
+import (
+	"testing"
+
+	"herringbone/internal/packagetest"
+)
+
+func TestMain(m *testing.M) { packagetest.Main(m) }
