@@ -26,8 +26,6 @@ type API struct {
 	Gate *Authenticator
 	// Check is an error if a tenant cannot have such settings.
 	Check func(settings json.RawMessage) error
-	// Normalize, if not nil, returns the form in which settings are stored once they have passed Check.
-	Normalize func(settings json.RawMessage) (json.RawMessage, error)
 	// Stored returns the tenants that have files or unflushed samples on this node, whether they were created or not.
 	Stored func() []series.Tenant
 	// HasData, if not nil, is a slower lookup for a tenant that Stored does not return. It covers all nodes of a cluster.
@@ -332,9 +330,6 @@ func (a *API) change(ctx context.Context, i *identity, name series.Tenant, f fun
 		if err == nil && len(next.Settings) > 0 {
 			if err := a.Check(next.Settings); err != nil {
 				return nil, fmt.Errorf("settings of tenant %s: %w", name, err)
-			}
-			if a.Normalize != nil {
-				next.Settings, err = a.Normalize(next.Settings)
 			}
 		}
 		return next, err

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"regexp"
@@ -94,33 +93,4 @@ func (b BlockedQuery) pattern() string {
 	}
 	quoted := regexp.QuoteMeta(strings.TrimSpace(b.Literal))
 	return `^\s*` + whitespace.ReplaceAllLiteralString(quoted, `\s+`) + `\s*$`
-}
-
-// QuoteBlockedLiterals replaces each literal in a tenant's valid settings with a query. The key must not be stored: 0.7.0 would
-// ignore it, and then block either nothing or a whole dashboard.
-func QuoteBlockedLiterals(text json.RawMessage) (json.RawMessage, error) {
-	const key = "blocked_queries"
-	parsed, err := ParseTenantSettings(text)
-	if err != nil || len(parsed.BlockedQueries) == 0 {
-		return text, err
-	}
-	// The JSON is edited, because encoding parsed would change how the user has written the other settings.
-	var settings map[string]json.RawMessage
-	if err := json.Unmarshal(text, &settings); err != nil {
-		return nil, err
-	}
-	var entries []map[string]json.RawMessage
-	if err := json.Unmarshal(settings[key], &entries); err != nil {
-		return nil, err
-	}
-	for i, b := range parsed.BlockedQueries {
-		delete(entries[i], "literal")
-		if b.Literal != "" {
-			entries[i]["query"], _ = json.Marshal(b.pattern()) // Encoding a string cannot fail.
-		}
-	}
-	if settings[key], err = json.Marshal(entries); err != nil {
-		return nil, err
-	}
-	return json.Marshal(settings)
 }

@@ -27,16 +27,16 @@ func TestInvalidBlockedQueries(t *testing.T) {
 	}
 }
 
-func TestLiteralIsStoredAsAPattern(t *testing.T) {
+func TestLiteralMatchesTheWholeQuery(t *testing.T) {
 	for literal, blocks := range map[string]map[string]bool{
 		`sum(rate(shared[5m]))`:            {" sum(rate(shared[5m]))\n": true, `sum(rate(shared[5m])) > 1`: false, `-sum(rate(shared[5m]))`: false},
 		`shared{namespace=~"dev|up|prod"}`: {`sum by (group) (owner)`: false},
 		"a\r\n  / b ":                      {"a / b": true, "a\n/\tb": true},
 		`m{path=~"\\E\\ ü$1.*"}`:           {`m{path=~"\\E\\ ü$1x"}`: false},
 	} {
-		stored, err := QuoteBlockedLiterals(fmt.Appendf(nil, `{"retention": "90d", "blocked_queries": [{"query": "x.", "literal": null, "reason": "r"}, {"literal": %q, "reason": "r"}]}`, literal))
-		if err != nil || strings.Contains(string(stored), "literal") || !strings.Contains(string(stored), `"retention":"90d"`) {
-			t.Fatalf("stored %s, %v", stored, err)
+		stored := fmt.Appendf(nil, `{"retention": "90d", "blocked_queries": [{"query": "x.", "literal": null, "reason": "r"}, {"literal": %q, "reason": "r"}]}`, literal)
+		if err := CheckTenantSettings(stored); err != nil {
+			t.Fatalf("%s: %v", stored, err)
 		}
 		settings, _ := StoredTenantSettings(stored)
 		list, err := settings.Blocked()

@@ -48,11 +48,3 @@ func (c *TeamLimitsConfig) inheritOverrides(file TeamLimitsConfig) {
 	maps.Copy(merged, c.Overrides)
 	c.Overrides = merged
 }
-
-// HasTeamLimits reports whether the settings have the key limits.active_series_per_team, even with a null value.
-func (s TenantSettings) HasTeamLimits() bool {
-	var keys map[string]any
-	err := s.Limits.Decode(&keys)
-	_, present := keys["active_series_per_team"]
-	return err == nil && present
-}

@@ -153,7 +153,7 @@ func (x diagnosed) blocking() {
 	x.ok(x.other, instantRequest("m"), "")
 	x.matches(x.serverLog(), `"query blocked".*grafana_rule=not-exempt`)
 	x.matches(x.ok(x.operator, "POST /api/v1/admin/tenants", `{"name": "pasted", "settings": {"blocked_queries": [{"literal": "up", "reason": "r"}]}}`),
-		regexp.QuoteMeta(`[{"query":"^\\s*up\\s*$","reason":"r"}]`))
+		`"literal": ?"up"`)
 
 	block(`{"dashboard": "shop", "panel": 8, "reason": "another panel"}`, `{"query": "kafka", "reason": "by text"}`)
 	x.ok(x.whole, instantRequest("m"), "")

@@ -23,7 +23,6 @@ func (n *node) accessAPI() *access.API {
 	return &access.API{
 		Gate:            n.auth,
 		Check:           n.checkTenantSettings,
-		Normalize:       config.QuoteBlockedLiterals,
 		Stored:          func() []series.Tenant { return slices.Concat(n.store.Tenants(), n.rules.Tenants()) },
 		HasData:         func(ctx context.Context, t series.Tenant) (bool, error) { return n.store.HasTenant(ctx, t) },
 		FlushNeighbours: func(ctx context.Context) (bool, error) { return n.store.FlushNeighbours(ctx) },
