@@ -1,18 +1,15 @@
 package ring
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"slices"
 	"time"
 
 	"herringbone/ring/member"
-	"herringbone/ring/peer"
 )
 
 // This file carries the requests of package adapter/diagnostics, which reach all shards and query pools.
@@ -31,18 +28,6 @@ var (
 // AnnounceAddress tells the other nodes that this node, which is not a replica, listens on its cluster address.
 func (r *Ring) AnnounceAddress(ctx context.Context, serverName string) error {
 	return r.AnnounceEndpoint(ctx, member.QueryEndpoint{ID: r.opts.Self.ID, Address: r.opts.Self.Address, ServerName: serverName})
-}
-
-// AddressedTo rejects calls unless they are meant for the node with the given ID. An earlier owner of its address may have
-// belonged to another cluster.
-func AddressedTo(id string, serve http.HandlerFunc) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		if req.Header.Get(headerTo) != id {
-			http.Error(w, "this address now belongs to a different node", http.StatusMisdirectedRequest)
-			return
-		}
-		serve(w, req)
-	})
 }
 
 // DiagnosticsPeers implements diagnostics.Peers.
@@ -81,17 +66,5 @@ func (p *DiagnosticsPeers) Send(ctx context.Context, to member.Peer, request []b
 	if to.Endpoint == nil {
 		return nil, errNoEndpoint
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+to.Endpoint.Address+DiagnosticsPath, bytes.NewReader(request))
-	if err != nil {
-		return nil, fmt.Errorf("invalid address: %w", err)
-	}
-	req.Header.Set(headerTo, to.Endpoint.ID)
-	resp, err := p.ring.peers.Get(to.Endpoint.Address, to.Endpoint.ServerName).Do(req, peer.Policy{})
-	if err != nil {
-		return nil, err
-	}
-	if resp.StatusCode != http.StatusOK {
-		return nil, refusal(resp)
-	}
-	return resp.Body, nil
+	return callForBody(ctx, p.ring.peers, *to.Endpoint, nodeCall{method: http.MethodPost, path: DiagnosticsPath, body: request})
 }

@@ -1,9 +1,7 @@
 package ring
 
 import (
-	"bytes"
 	"context"
-	"fmt"
 	"io"
 	"net/http"
 	"slices"
@@ -82,14 +80,9 @@ func (p *QueryPeers) Send(ctx context.Context, name string, request []byte) (io.
 	if at < 0 {
 		return nil, errNoQueryParts
 	}
-	to := endpoints[at]
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+to.Address+QueryPartPath, bytes.NewReader(request))
-	if err != nil {
-		return nil, fmt.Errorf("invalid address: %w", err)
-	}
-	req.Header.Set(headerTo, to.ID)
-	req.Header.Set(headerQueryPool, p.pool)
-	resp, err := p.peers.Get(to.Address, to.ServerName).Do(req, peer.Policy{Timeout: partStartTimeout})
+	resp, err := callNode(ctx, p.peers, endpoints[at], nodeCall{
+		method: http.MethodPost, path: QueryPartPath, body: request, queryPool: p.pool, policy: peer.Policy{Timeout: partStartTimeout},
+	})
 	if err != nil {
 		return nil, err
 	}

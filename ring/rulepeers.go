@@ -1,14 +1,13 @@
 package ring
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"time"
 
+	"herringbone/ring/member"
 	"herringbone/ring/peer"
 )
 
@@ -48,7 +47,11 @@ func (p *RulePeers) List(ctx context.Context) (ids []string) {
 
 // Connected calls RuleStatusPath. It ignores health, because the responses decide whether this node may keep evaluating.
 func (p *RulePeers) Connected(ctx context.Context, id string) (bool, error) {
-	resp, err := p.call(ctx, id, http.MethodGet, RuleStatusPath, nil, peer.Policy{IgnoreHealth: true})
+	to, err := p.endpoint(id)
+	if err != nil {
+		return false, err
+	}
+	resp, err := callNode(ctx, p.ring.peers, to, nodeCall{method: http.MethodGet, path: RuleStatusPath, policy: peer.Policy{IgnoreHealth: true}})
 	if err != nil {
 		return false, err
 	}
@@ -61,26 +64,18 @@ func (p *RulePeers) Connected(ctx context.Context, id string) (bool, error) {
 
 // Send calls RuleStatePath, and returns the body of the response.
 func (p *RulePeers) Send(ctx context.Context, id string, request []byte) (io.ReadCloser, error) {
-	resp, err := p.call(ctx, id, http.MethodPost, RuleStatePath, request, peer.Policy{})
+	to, err := p.endpoint(id)
 	if err != nil {
 		return nil, err
 	}
-	if resp.StatusCode != http.StatusOK {
-		return nil, refusal(resp)
-	}
-	return resp.Body, nil
+	return callForBody(ctx, p.ring.peers, to, nodeCall{method: http.MethodPost, path: RuleStatePath, body: request})
 }
 
-func (p *RulePeers) call(ctx context.Context, id, method, path string, body []byte, policy peer.Policy) (*http.Response, error) {
-	all := p.ring.members.Load().all
-	i := slices.IndexFunc(all, func(n Node) bool { return n.ID == id })
-	if i < 0 {
-		return nil, fmt.Errorf("node %s is not a replica of this cluster", id)
+func (p *RulePeers) endpoint(id string) (member.QueryEndpoint, error) {
+	for _, n := range p.ring.members.Load().all {
+		if n.ID == id {
+			return member.QueryEndpoint{ID: id, Address: n.Address}, nil
+		}
 	}
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+all[i].Address+path, bytes.NewReader(body))
-	if err != nil {
-		return nil, fmt.Errorf("invalid address: %w", err)
-	}
-	req.Header.Set(headerTo, id)
-	return p.ring.peerOf(all[i]).Do(req, policy)
+	return member.QueryEndpoint{}, fmt.Errorf("node %s is not a replica of this cluster", id)
 }
