@@ -38,6 +38,8 @@ import (
 // Errors: damage wraps series.ErrCorrupt, a database that others kept busy for
 // too long series.ErrOverload.
 type Catalog struct {
+	journalAPI // The same as journal.
+
 	journal  *journal.Journal // The only way to the database.
 	opts     Options
 	metrics  *metrics
@@ -208,6 +210,7 @@ func newCatalog(d *journal.Database, o Options, reg prometheus.Registerer) *Cata
 		Log: o.Log, Later: o.Later, Verify: o.Verify, Commits: o.Commits, Reserve: o.Reserve, TokenAge: o.TokenAge, Now: o.now,
 		Metrics: journal.Metrics{Retries: c.metrics.logRetries, WentBack: c.metrics.wentBack, Restored: c.metrics.restored, FollowErrors: c.metrics.followErrors},
 	})
+	c.journalAPI = c.journal
 	instrument.New(reg, "herringbone_catalog_").GaugeFunc("format_version", "Format version of the store, which determines what this node writes.",
 		func() float64 { return float64(c.Format()) })
 	instrument.New(reg, "herringbone_catalog_").GaugeFunc("unavailable", "Whether the catalog database is not responding or is rejecting writes (1) or not (0).", func() float64 {
