@@ -95,7 +95,7 @@ packages_with = $(sort $(dir $(shell grep -rliwF --include='*_test.go' --exclude
 FUZZTIME  ?= 10000x
 FUZZ_DIRS ?= .
 
-.PHONY: run server build install dist docs page test unit test-integration integration-tools race fuzz long bench bench-weeks bench-kubernetes bench-cluster bench-bucket bench-synthetic check lint types \
+.PHONY: run server build install dist docs page test unit test-integration integration-tools race fuzz long bench bench-weeks bench-kubernetes bench-cluster bench-bucket check lint types \
 	integration-packages postgres emulator gotestsum prometheus promtool victoriametrics versitygw gcs helm manifests azurite clean
 
 run: server
@@ -384,7 +384,7 @@ $(KEYCLOAK):
 	$@.new/bin/kc.sh build --db=dev-file
 	mv $@.new $@
 
-# Side by side with VictoriaMetrics on real data (bench), and with Prometheus too on synthetic data (bench-synthetic).
+# Side by side with VictoriaMetrics on real data.
 BENCHFLAGS ?=
 
 # The first run records real exporters for RECORD_TIME. Set RECORDING to use another recording.
@@ -463,9 +463,6 @@ $(NODE_EXPORTER):
 	@mkdir -p $(CACHE)
 	GOBIN=$@.new $(GO) install github.com/prometheus/node_exporter@$(NODE_EXPORTER_VERSION)
 	mv $@.new/node_exporter $@ && rmdir $@.new
-
-bench-synthetic: build prometheus victoriametrics
-	./bin/herringbone bench compare --prometheus $(PROMETHEUS) --victoria-metrics $(VICTORIAMETRICS) $(BENCHFLAGS)
 
 MODULES := . deploy/packages $(CLIENTS)
 

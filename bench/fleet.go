@@ -108,7 +108,7 @@ func (r *fleetRun) loadAndQuery(ctx context.Context) error {
 	for _, s := range r.servers {
 		w.Targets = append(w.Targets, s.WriteTarget())
 	}
-	if _, err := measureWrites(ctx, &w, io.Discard); err != nil {
+	if _, err := measureWrites(ctx, &w); err != nil {
 		return err
 	}
 	if err := r.addDiskUse(ctx, "Bytes per sample, fleet", 0, w.Load.Samples()); err != nil {

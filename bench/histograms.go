@@ -11,7 +11,7 @@ import (
 	"herringbone/bench/workload"
 )
 
-// This file has the suites for native histograms and OTLP. Their only peer is Prometheus.
+// This file has the suite for native histograms. Its only peer is Prometheus.
 
 func histogramsCommand(app *kingpin.Application) (*kingpin.CmdClause, func(context.Context) error) {
 	c := app.Command("histograms", "Compare Herringbone with Prometheus on ingesting and querying native histograms, and check every result.")
@@ -55,22 +55,5 @@ func histogramViews(duration time.Duration) []suiteView {
 		allJobs,
 		forOneJob("heatmap", oneJob),
 		forOneJob("service-overview", `histogram_fraction(0, 0.1, `+oneJob+`)`, `histogram_count(`+oneJob+`)`, `histogram_avg(`+oneJob+`)`),
-	}
-}
-
-func otlpCommand(app *kingpin.Application) (*kingpin.CmdClause, func(context.Context) error) {
-	c := app.Command("otlp", "Compare Herringbone with Prometheus on ingesting OTLP sums and explicit histograms, and check what they stored.")
-	o := newSuiteOptions(c, 30*time.Minute, 15*time.Second)
-	o.prometheusFlag(c)
-	o.herringboneFlags(c)
-	c.Flag("series", "Approximate number of series after translation. A histogram becomes 17 series.").Default("17000").IntVar(&o.Extent.Count)
-	checks := func(metric string) []string {
-		return []string{`{job="service-00"}`, `sum by (__name__) ({job!=""})`, `sum by (job) (count_over_time(` + metric + `[$__range]))`}
-	}
-	return c, func(ctx context.Context) error {
-		return runSuites(ctx, *o, os.Stdout,
-			suite{name: "sums", generate: workload.OTLPSums, otlp: true, ingestChecks: checks("cart_server_requests_total")},
-			suite{name: "explicit-histograms", generate: workload.OTLPHistograms, otlp: true, ingestChecks: checks("cart_server_duration_seconds_bucket")},
-		)
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -153,7 +154,7 @@ func sendQueries(ctx context.Context, client *http.Client, s *workload.Server, q
 // checkStored returns an error unless every server has as many samples as the load. It reads all samples, so call it
 // after the measurements.
 func checkStored(ctx context.Context, servers []*workload.Server, l workload.Load, out io.Writer) error {
-	from, to := l.Start, l.End() // --dashboard-writes adds samples from l.End() on.
+	from, to := l.Start, l.End()
 	if l.Recording != nil {
 		from, to = from.Add(-l.Step), to.Add(l.Step) // Recorded timestamps have jitter.
 	}
@@ -178,16 +179,28 @@ func checkSampleCount(ctx context.Context, servers []*workload.Server, from, to 
 
 // countSamples queries one metric at a time, because count_over_time drops the name that distinguishes the series.
 func countSamples(ctx context.Context, s *workload.Server, from, to time.Time) (n int64, err error) {
-	t := trial{client: workload.NewClient(1, 5*time.Minute), target: s.QueryTarget(), question: listQuery("/api/v1/label/__name__/values", "", from, to)}
-	defer t.client.CloseIdleConnections()
-	for name := range t.warm(ctx) {
-		query := fmt.Sprintf("sum(count_over_time({__name__=%q}[%dms]))", name, to.Sub(from).Milliseconds())
-		t.question = instantQuery(query, to.Add(-time.Millisecond)).uncached()
-		if n += int64(t.warm(ctx).sum()); t.err != nil {
-			break
+	client := workload.NewClient(1, 5*time.Minute)
+	defer client.CloseIdleConnections()
+	ask := func(q question) (answer, error) {
+		var text bytes.Buffer
+		if err := workload.Fetch(ctx, client, http.MethodGet, q.address(s.Base), nil, &text); err != nil {
+			return nil, err
 		}
+		return parseAnswer(text.Bytes())
 	}
-	return n, t.err
+	names, err := ask(listQuery("/api/v1/label/__name__/values", "", from, to))
+	if err != nil {
+		return 0, err
+	}
+	for name := range names {
+		query := fmt.Sprintf("sum(count_over_time({__name__=%q}[%dms]))", name, to.Sub(from).Milliseconds())
+		count, err := ask(instantQuery(query, to.Add(-time.Millisecond)).uncached())
+		if err != nil {
+			return 0, err
+		}
+		n += int64(count.sum())
+	}
+	return n, nil
 }
 
 func machine() string {

@@ -31,7 +31,6 @@ import (
 type suite struct {
 	name     string
 	generate workload.Generator
-	otlp     bool // The generator's protocol is OTLP instead of remote write 1.0.
 	hourly   bool // Herringbone has hourly aggregates of all but the last day.
 	views    []suiteView
 

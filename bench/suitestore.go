@@ -58,7 +58,7 @@ func (r *suiteRun) configured(p workload.Peer) workload.Peer {
 	switch p.Name {
 	case prometheusServer:
 		p.Args = slices.Concat(p.Args, []string{
-			"--query.max-samples=2000000000", "--query.timeout=10m", "--web.enable-otlp-receiver",
+			"--query.max-samples=2000000000", "--query.timeout=10m",
 			"--storage.tsdb.min-block-duration=" + model.Duration(r.blockDuration()).String(),
 			"--enable-feature=memory-snapshot-on-shutdown", // Otherwise each run begins by replaying the WAL.
 		})
@@ -160,9 +160,6 @@ func finishMerges(ctx context.Context, s *workload.Server) error {
 // send writes the scrapes of a feed before until to all deployments.
 func (r *suiteRun) send(ctx context.Context, feed workload.Feed, until int, to ...*deployment) error {
 	shape, path := workload.DefaultShape(), "/api/v1/write"
-	if r.otlp {
-		shape.Protocol, path = workload.ProtocolOTLP, "/api/v1/otlp/v1/metrics"
-	}
 	for {
 		request, ok := feed.Next(until)
 		if !ok {

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -112,6 +111,6 @@ func (r *weeksRun) ingest(ctx context.Context, s *workload.Server) error {
 	w.Load, w.Settle, w.Timeout = r.load, 0, r.Timeout
 	w.Shape.Connections, w.Shape.Pregenerate = 4, false
 	w.Targets = []workload.Target{s.WriteTarget()}
-	_, err := measureWrites(ctx, &w, io.Discard)
+	_, err := measureWrites(ctx, &w)
 	return err
 }

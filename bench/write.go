@@ -4,13 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"maps"
-	"math"
 	"net/http"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,29 +19,15 @@ import (
 	"herringbone/storage/series"
 )
 
-// write runs the load against every target and prints a table to out. A target
-// that refuses samples or gives up is reported in its row, the others go on, and
-// the error says so. Errors wrap series.ErrInvalid for wrong options and for
-// requests that a server refused.
-func write(ctx context.Context, o writeOptions, out io.Writer) error {
-	results, err := measureWrites(ctx, &o, out)
-	if len(results) == 0 {
-		return err
-	}
-	printWrites(out, o, results)
-	return errors.Join(err, workload.WriteJSON(o.JSON, results))
-}
-
 // measureWrites fills in o.Load.Start and returns a result for each target it
 // came to.
-func measureWrites(ctx context.Context, o *writeOptions, out io.Writer) ([]writeResult, error) {
+func measureWrites(ctx context.Context, o *writeOptions) ([]writeResult, error) {
 	o.Load = o.Load.Aligned(time.Now())
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
-	o.Load.Print(out)
 	k, err := workload.NewFeeds(ctx, o.Load, o.Shape)
 	if err != nil {
 		return nil, err
@@ -58,12 +40,12 @@ func measureWrites(ctx context.Context, o *writeOptions, out io.Writer) ([]write
 		}
 		runs[i] = newWriteRun(t, o.Shape, o.Load.Step, feeds)
 	}
-	return takeTurns(ctx, *o, runs, out)
+	return takeTurns(ctx, *o, runs)
 }
 
 // takeTurns loads the targets and lets them settle. In one slice each target
 // settles before the next begins, so that no two are ever busy at once. finish reports the errors of load.
-func takeTurns(ctx context.Context, o writeOptions, runs []*writeRun, out io.Writer) ([]writeResult, error) {
+func takeTurns(ctx context.Context, o writeOptions, runs []*writeRun) ([]writeResult, error) {
 	if o.Slices > 1 {
 		for i := range o.Slices {
 			for _, r := range runs {
@@ -74,7 +56,6 @@ func takeTurns(ctx context.Context, o writeOptions, runs []*writeRun, out io.Wri
 	var results []writeResult
 	var errs []error
 	for _, r := range runs {
-		fmt.Fprintf(out, "write %s\n", r.target.Name)
 		if o.Slices == 1 {
 			_ = r.load(ctx, 0, o.Load.Steps())
 		}
@@ -260,10 +241,8 @@ type writeOptions struct {
 	Slices int
 	// Settle is how long a server may flush and compact after the load; what it
 	// does in that time counts as its cost.
-	Settle      time.Duration
-	Timeout     time.Duration // For the whole run.
-	AllowRemote bool
-	JSON        string // File for the results; empty is none.
+	Settle  time.Duration
+	Timeout time.Duration // For the whole run.
 }
 
 // defaultWriteOptions have no target.
@@ -276,14 +255,12 @@ func defaultWriteOptions() writeOptions {
 // Validate checks the bounds. Errors wrap series.ErrInvalid.
 func (o writeOptions) Validate() error {
 	switch {
-	case o.Slices < 1 || o.Slices > 10_000:
-		return series.Errorf(series.ErrInvalid, "--interleave is %d, but must be between 1 and 10000", o.Slices)
 	case o.Settle < 0 || o.Settle > time.Hour:
 		return series.Errorf(series.ErrInvalid, "--settle is %v, but must be between 0s and 1h", o.Settle)
 	case o.Timeout <= 0:
 		return series.Errorf(series.ErrInvalid, "timeout %v must be positive", o.Timeout)
 	}
-	return errors.Join(o.Load.Validate(), o.Shape.Validate(), workload.Validate(o.Targets, o.AllowRemote))
+	return errors.Join(o.Load.Validate(), o.Shape.Validate())
 }
 
 // writeResult is what one target did. Fields that need a process id or a
@@ -309,87 +286,6 @@ type writeResult struct {
 	Error          string           `json:"error,omitempty"`
 }
 
-func printWrites(out io.Writer, o writeOptions, results []writeResult) {
-	s := o.Shape
-	fmt.Fprintf(out, "\nwrite: remote-write %s, %d connections, %d samples a request, prepared before: %t, slices: %d\n",
-		s.Protocol, s.Connections, s.SamplesPerRequest, s.Pregenerate, o.Slices)
-	t := newTable(out, "target\tsamples/s\tCPU µs/sample\tof it under load\tclient CPU\tpeak MB\tanon MB\tack p50 ms\tp90\tp99\tmax\tdisk MB\tbytes/sample\t answers\t")
-	for _, r := range results {
-		fmt.Fprintf(t, "%s\t%.0f\t%s\t%s\t%.2f\t%s\t%s\t%.1f\t%.1f\t%.1f\t%.1f\t%s\t%s\t%s\t\n", r.Target, r.SamplesPerSecond,
-			known("%.2f", r.TotalCPU), known("%.2f", r.LoadCPU), r.ClientCPU, megabytes(r.PeakBytes), megabytes(r.AnonBytes),
-			r.Ack.P50, r.Ack.P90, r.Ack.P99, r.Ack.Max, megabytes(r.DiskBytes), known("%.2f", r.BytesPerSample), counted(r.Statuses))
-	}
-	t.Flush()
-	fmt.Fprintf(out, "CPU: user and system time of the server process from the first request to the end of the settle time (%v after load and flush).\n", o.Settle)
-	fmt.Fprintln(out, "samples/s: wall time from first request to last answer, client on the same cores. peak: VmHWM since the process began. disk: lengths of the files.")
-	for _, r := range results {
-		if r.Error != "" {
-			fmt.Fprintf(out, "%s: after %d samples: %s\n", r.Target, r.Samples, r.Error)
-		}
-	}
-}
-
-// counted lists answers by status, as "204:7200 503:3".
-func counted(statuses map[string]int) string {
-	var parts []string
-	for _, s := range slices.Sorted(maps.Keys(statuses)) {
-		parts = append(parts, fmt.Sprintf("%s:%d", s, statuses[s]))
-	}
-	return strings.Join(parts, " ")
-}
-
-// arriving writes samples at a steady rate while dashboards are looked at: those that follow
-// the load, with the same time between two of a series, but faster than in life.
-type arriving struct {
-	load  workload.Load
-	shape workload.Shape
-	rate  int // Samples a second.
-	feeds []workload.Feed
-	steps []atomic.Int64 // By connection: all before it are acknowledged.
-}
-
-// arrivingConnections share the rate.
-const arrivingConnections = 4
-
-// newArriving is for samples that arrive for a time. They must not be of the future, which
-// servers refuse. Errors wrap series.ErrInvalid.
-func newArriving(l workload.Load, rate int, during time.Duration) (*arriving, error) {
-	steps := math.Ceil(during.Seconds()*float64(rate)/float64(l.Series)) + 1
-	follows := l
-	follows.Start, follows.Duration = l.End(), time.Duration(steps)*l.Step
-	if ahead := time.Until(follows.End()); ahead > 0 {
-		return nil, series.Errorf(series.ErrInvalid, "live samples would be %v in the future: use an earlier --start", ahead.Round(time.Second))
-	}
-	a := &arriving{load: follows, shape: workload.DefaultShape(), rate: rate, steps: make([]atomic.Int64, arrivingConnections)}
-	a.shape.Connections, a.shape.Pregenerate = arrivingConnections, false
-	feeds, err := workload.NewFeeds(context.Background(), follows, a.shape)
-	if err != nil {
-		return nil, err
-	}
-	a.feeds, err = feeds.Open()
-	return a, err
-}
-
-// newest is a time before which all samples were acknowledged.
-func (a *arriving) newest() time.Time {
-	least := int64(math.MaxInt64)
-	for i := range a.steps {
-		least = min(least, a.steps[i].Load())
-	}
-	return a.load.Start.Add(time.Duration(least) * a.load.Step)
-}
-
-// write sends until ctx ends, and returns how long it took from when each request was due
-// until it was acknowledged.
-func (a *arriving) write(ctx context.Context, t workload.Target) (workload.Latency, error) {
-	client := workload.NewClient(arrivingConnections, time.Minute)
-	defer client.CloseIdleConnections()
-	times, err := concurrently(arrivingConnections, func(i int) ([]time.Duration, error) {
-		return a.connection(ctx, i, workload.NewSender(client, t.URL+"/api/v1/write", a.shape))
-	})
-	return workload.Summarise(times), err
-}
-
 // concurrently runs n clients and collects their latencies and errors.
 func concurrently(n int, client func(i int) ([]time.Duration, error)) ([]time.Duration, error) {
 	times, errs := make([][]time.Duration, n), make([]error, n)
@@ -399,21 +295,4 @@ func concurrently(n int, client func(i int) ([]time.Duration, error)) ([]time.Du
 	}
 	all.Wait()
 	return slices.Concat(times...), errors.Join(errs...)
-}
-
-// connection sends its share of the series by the clock.
-func (a *arriving) connection(ctx context.Context, i int, s *workload.Sender) (times []time.Duration, err error) {
-	due := time.Now()
-	for {
-		request, more := a.feeds[i].Next(a.load.Steps())
-		if !more || work.Sleep(ctx, time.Until(due)) != nil {
-			return times, nil
-		}
-		a.steps[i].Store(int64(request.Step))
-		if err := s.Send(context.WithoutCancel(ctx), request); err != nil {
-			return times, fmt.Errorf("write: %w", err)
-		}
-		times = append(times, time.Since(due))
-		due = due.Add(time.Duration(request.Samples) * arrivingConnections * time.Second / time.Duration(a.rate))
-	}
 }

@@ -1,9 +1,7 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -87,6 +85,11 @@ func testWrite(p workload.Protocol, urls ...string) writeOptions {
 	return o
 }
 
+func write(ctx context.Context, o writeOptions) error {
+	_, err := measureWrites(ctx, &o)
+	return err
+}
+
 // samplesOf lists the samples of a load by label set, in order.
 func samplesOf(t *testing.T, l workload.Load) map[string][]workloadtest.Stamp {
 	t.Helper()
@@ -126,7 +129,7 @@ func TestWriteDeliversEverySampleInOrder(t *testing.T) {
 				b, urlB := serve(t, p)
 				o := testWrite(p, urlA, urlB)
 				o.Slices = slices
-				if err := write(context.Background(), o, io.Discard); err != nil {
+				if err := write(context.Background(), o); err != nil {
 					t.Fatal(err)
 				}
 				for _, rc := range []*receiver{a, b} {
@@ -150,17 +153,8 @@ func TestWriteReport(t *testing.T) {
 	}
 	o := testWrite(workload.Protocol1, url)
 	o.Targets[0].PID, o.Targets[0].Dir, o.Targets[0].After = os.Getpid(), dir, url+"/flush"
-	o.JSON = filepath.Join(dir, "results.json")
-	var out bytes.Buffer
-	if err := write(context.Background(), o, &out); err != nil {
-		t.Fatal(err)
-	}
-	text, err := os.ReadFile(o.JSON)
+	results, err := measureWrites(t.Context(), &o)
 	if err != nil {
-		t.Fatal(err)
-	}
-	var results []writeResult
-	if err := json.Unmarshal(text, &results); err != nil {
 		t.Fatal(err)
 	}
 	r := results[0]
@@ -169,11 +163,6 @@ func TestWriteReport(t *testing.T) {
 	}
 	if r.TotalCPU <= 0 || r.LoadCPU > r.TotalCPU || r.PeakBytes < r.AnonBytes || r.AnonBytes == 0 || r.Ack.P50 <= 0 || r.Ack.Max < r.Ack.P99 {
 		t.Errorf("result %+v", r)
-	}
-	for _, want := range []string{"t0", "2.00", "204:" + strconv.Itoa(rc.requests), "--start=2026-01-02T03:04:00Z"} {
-		if !strings.Contains(out.String(), want) {
-			t.Errorf("table lacks %q:\n%s", want, out.String())
-		}
 	}
 }
 
@@ -190,7 +179,7 @@ func TestWriteRetriesOverload(t *testing.T) {
 			return true
 		}
 		o := testWrite(workload.Protocol1, url)
-		if err := write(context.Background(), o, io.Discard); err != nil {
+		if err := write(context.Background(), o); err != nil {
 			t.Fatal(err)
 		}
 		if diff := cmp.Diff(samplesOf(t, o.Load), rc.got); diff != "" || refused == 0 {
@@ -207,7 +196,7 @@ func TestRetriesAreBounded(t *testing.T) {
 	}
 	o := testWrite(workload.Protocol1, url)
 	o.Shape.Connections, o.Shape.Retries = 1, 2
-	err := write(context.Background(), o, io.Discard)
+	err := write(context.Background(), o)
 	if err == nil || !strings.Contains(err.Error(), "too busy") || rc.requests != 3 {
 		t.Errorf("%d requests, error %v", rc.requests, err)
 	}
@@ -226,7 +215,7 @@ func TestRetryAfterIsHonoured(t *testing.T) {
 	o := testWrite(workload.Protocol1, url)
 	o.Shape.Connections = 1
 	begin := time.Now()
-	if err := write(context.Background(), o, io.Discard); err != nil {
+	if err := write(context.Background(), o); err != nil {
 		t.Fatal(err)
 	}
 	if took := time.Since(begin); took < time.Second {
@@ -245,13 +234,9 @@ func TestRefusalEndsTheTargetAndNotTheRun(t *testing.T) {
 	}
 	good, urlGood := serve(t, workload.Protocol1)
 	o := testWrite(workload.Protocol1, urlBad, urlGood)
-	var out bytes.Buffer
-	err := write(context.Background(), o, &out)
+	err := write(context.Background(), o)
 	if !errors.Is(err, series.ErrInvalid) || !strings.Contains(err.Error(), "out of order sample") {
 		t.Errorf("error %v", err)
-	}
-	if !strings.Contains(out.String(), "out of order sample") {
-		t.Errorf("table lacks the server's words:\n%s", out.String())
 	}
 	if bad.requests > 3+o.Shape.Connections {
 		t.Errorf("%d requests after a refusal", bad.requests-3)
@@ -267,7 +252,7 @@ func TestSecondProtocolWantsItsCounts(t *testing.T) {
 		w.WriteHeader(http.StatusNoContent) // Without the header: nothing was written.
 		return true
 	}
-	if err := write(context.Background(), testWrite(workload.Protocol2, url), io.Discard); !errors.Is(err, series.ErrInvalid) {
+	if err := write(context.Background(), testWrite(workload.Protocol2, url)); !errors.Is(err, series.ErrInvalid) {
 		t.Errorf("error %v", err)
 	}
 }
@@ -307,7 +292,7 @@ func TestConnectionsStayTogether(t *testing.T) {
 	}))
 	defer s.Close()
 	o.Targets = []workload.Target{{Name: "x", URL: s.URL}}
-	if err := write(context.Background(), o, io.Discard); err != nil {
+	if err := write(context.Background(), o); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -328,7 +313,7 @@ func TestTargetsTakeTurns(t *testing.T) {
 		defer s.Close()
 		o.Targets = append(o.Targets, workload.Target{Name: name, URL: s.URL})
 	}
-	if err := write(context.Background(), o, io.Discard); err != nil {
+	if err := write(context.Background(), o); err != nil {
 		t.Fatal(err)
 	}
 	if got := strings.Join(turns, ""); got != "abababab" {
@@ -340,7 +325,7 @@ func TestRedirectsAreNotFollowed(t *testing.T) {
 	rc, url := serve(t, workload.Protocol1)
 	s := httptest.NewServer(http.RedirectHandler(url, http.StatusTemporaryRedirect))
 	defer s.Close()
-	if err := write(context.Background(), testWrite(workload.Protocol1, s.URL), io.Discard); !errors.Is(err, series.ErrInvalid) {
+	if err := write(context.Background(), testWrite(workload.Protocol1, s.URL)); !errors.Is(err, series.ErrInvalid) {
 		t.Errorf("error %v", err)
 	}
 	if rc.requests != 0 {
@@ -357,9 +342,8 @@ func TestFlushThatFailsIsAnError(t *testing.T) {
 	for _, set := range []func(*workload.Target){func(t *workload.Target) { t.After = s.URL }, func(t *workload.Target) { t.DiskAfter = s.URL }} {
 		o := testWrite(workload.Protocol1, url)
 		set(&o.Targets[0])
-		var out bytes.Buffer
-		if err := write(context.Background(), o, &out); err == nil || !strings.Contains(out.String(), "disk full") {
-			t.Errorf("error %v, report\n%s", err, out.String())
+		if err := write(context.Background(), o); err == nil || !strings.Contains(err.Error(), "disk full") {
+			t.Errorf("error %v", err)
 		}
 	}
 }
@@ -373,7 +357,7 @@ func TestWriteIsBoundedInTime(t *testing.T) {
 	}
 	o := testWrite(workload.Protocol1, url)
 	o.Timeout = 300 * time.Millisecond
-	if err := write(context.Background(), o, io.Discard); !errors.Is(err, context.DeadlineExceeded) {
+	if err := write(context.Background(), o); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("error %v", err)
 	}
 }
@@ -391,7 +375,7 @@ func TestWriteEndsWithItsContext(t *testing.T) {
 		<-entered
 		cancel()
 	}()
-	if err := write(ctx, testWrite(workload.Protocol1, hang.URL), io.Discard); !errors.Is(err, context.Canceled) {
+	if err := write(ctx, testWrite(workload.Protocol1, hang.URL)); !errors.Is(err, context.Canceled) {
 		t.Errorf("error %v", err)
 	}
 }

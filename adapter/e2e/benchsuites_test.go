@@ -41,7 +41,6 @@ func TestBenchSuites(t *testing.T) {
 		"churn":      {[]string{"kubernetes", "churn", "--pods=100", "--duration=10m", "--range=10m"}, loads + plans},
 		"histograms": {[]string{"histograms", "--series=40", "--duration=20m"}, ingestion + `p99-instant/cold +CPU ms +\d.*p99-hour/cold +CPU ms +\d.*` + loads},
 		"restarts":   {[]string{"histograms", "--series=40", "--duration=1h", "--restarts"}, ingestion + loads},
-		"otlp":       {[]string{"otlp", "--series=100", "--duration=5m"}, ingestion + ingestion},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

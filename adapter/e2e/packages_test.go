@@ -260,7 +260,7 @@ func testBenchPackage(t *testing.T, dir, kind string) {
 	s := newDebian(t, dir, kind)
 	s.install(packageFile(t, dir, "1.0.0", "herringbone", kind))
 	s.install(packageFile(t, dir, "1.0.0", "herringbone-bench", kind))
-	if out := s.run("herringbone", "bench", "--help"); !strings.Contains(out, "compare") {
+	if out := s.run("herringbone", "bench", "--help"); !strings.Contains(out, "kubernetes") {
 		t.Errorf("bench from its own package: %s", out)
 	}
 }

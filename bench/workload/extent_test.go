@@ -26,7 +26,7 @@ func TestGeneratorsResume(t *testing.T) {
 	e := testExtent(4, time.Hour, time.Minute)
 	for name, generate := range map[string]Generator{
 		"cluster": MonitoredCluster, "services": MonitoredServices, "short-lived": ShortLivedPods, "instrumented": InstrumentedCluster,
-		"steady": SteadyHistograms, "restarting": RestartingHistograms, "sums": OTLPSums, "explicit": OTLPHistograms,
+		"steady": SteadyHistograms, "restarting": RestartingHistograms,
 	} {
 		whole := generate(e, 0)
 		requestsBefore(whole, e.Scrapes())

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"io"
 	"math"
 	"runtime"
 	"slices"
@@ -217,21 +216,13 @@ func (l Load) Samples() int64 { return int64(l.Series) * int64(l.Steps()) }
 // End is the end of the last step; every sample is before it.
 func (l Load) End() time.Time { return l.Start.Add(time.Duration(l.Steps()) * l.Step) }
 
-// Print writes what the load is, with the flags that repeat it.
-func (l Load) Print(out io.Writer) {
-	fmt.Fprintf(out, "load: %d series × %d samples (%v, one every %v) = %d samples; repeat with --series=%d --duration=%v --step=%v --seed=%d --start=%s\n",
-		l.Series, l.Steps(), l.Duration, l.Step, l.Samples(), l.Series, l.Duration, l.Step, l.Seed, l.Start.Format(time.RFC3339))
-}
-
-// Protocol is a version of remote-write, or OTLP.
+// Protocol is a version of remote-write.
 type Protocol string
 
 // The protocols.
 const (
 	Protocol1 Protocol = "1.0"
 	Protocol2 Protocol = "2.0"
-
-	ProtocolOTLP Protocol = "otlp" // Uncompressed protobuf over HTTP. A Load cannot be encoded in it.
 )
 
 // Headers are what a sender of the protocol puts on every request.
@@ -241,10 +232,6 @@ func (p Protocol) Headers() map[string]string {
 		"Content-Type":                      "application/x-protobuf",
 		"X-Prometheus-Remote-Write-Version": "0.1.0",
 		"User-Agent":                        "herringbone-bench",
-	}
-	if p == ProtocolOTLP {
-		delete(h, "Content-Encoding")
-		delete(h, "X-Prometheus-Remote-Write-Version")
 	}
 	if p == Protocol2 {
 		h["Content-Type"] = "application/x-protobuf;proto=io.prometheus.write.v2.Request"

@@ -11,7 +11,6 @@ import (
 	"math"
 	"net"
 	"net/http"
-	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -389,7 +388,7 @@ func (s *Server) logEnd() string {
 // PID is the id of the process.
 func (s *Server) PID() int { return s.cmd.Process.Pid }
 
-// WriteTarget is the server as bench write sees it.
+// WriteTarget is the server's remote-write endpoint.
 func (s *Server) WriteTarget() Target {
 	t := Target{Name: s.Peer.Name, URL: s.Base + "/api/v1/write", PID: s.PID(), Dir: filepath.Join(s.Dir, "data", s.Peer.data)}
 	if s.Peer.After != "" {
@@ -399,11 +398,6 @@ func (s *Server) WriteTarget() Target {
 		t.DiskAfter = s.Base + s.Peer.disk
 	}
 	return t
-}
-
-// QueryTarget is the server as bench query sees it.
-func (s *Server) QueryTarget() Target {
-	return Target{Name: s.Peer.Name, URL: s.Base, PID: s.PID()}
 }
 
 // readVersion returns the first line that the binary prints about itself or, if that is empty, the version of
@@ -427,7 +421,7 @@ func readVersion(ctx context.Context, path, arg string) string {
 // Target is one server under load.
 type Target struct {
 	Name string
-	URL  string // Of the remote-write endpoint, or the base of the query API.
+	URL  string // Of the remote-write endpoint.
 	// PID is the server's process, for its CPU time and memory; 0 is unknown.
 	PID int
 	// Dir is the directory whose size counts as disk use; empty is unknown.
@@ -438,83 +432,6 @@ type Target struct {
 	// DiskAfter is posted to before the directory is measured and costs nothing
 	// (a snapshot that a server would not make by itself).
 	DiskAfter string
-}
-
-// ParseTarget reads name=URL[,pid=123][,data=/dir][,after=URL][,disk-after=URL].
-// A comma inside a URL is written %2C. Errors wrap series.ErrInvalid.
-func ParseTarget(text string) (Target, error) {
-	parts := strings.Split(text, ",")
-	name, address, ok := strings.Cut(parts[0], "=")
-	if !ok || name == "" {
-		return Target{}, series.Errorf(series.ErrInvalid, "invalid target %q: expected name=URL", text)
-	}
-	t := Target{Name: name, URL: address}
-	for _, part := range parts[1:] {
-		key, value, _ := strings.Cut(part, "=")
-		switch key {
-		case "pid":
-			pid, err := strconv.Atoi(value)
-			if err != nil || pid < 1 {
-				return Target{}, series.Errorf(series.ErrInvalid, "target %q: pid %q is not a process id", name, value)
-			}
-			t.PID = pid
-		case "data":
-			t.Dir = value
-		case "after":
-			t.After = value
-		case "disk-after":
-			t.DiskAfter = value
-		default:
-			return Target{}, series.Errorf(series.ErrInvalid, "target %q: unknown key %q (known: pid, data, after, disk-after)", name, key)
-		}
-	}
-	return t, nil
-}
-
-// validate checks the addresses. Without remote, each must be on this machine:
-// a load program pointed at the wrong host is an attack.
-func (t Target) validate(remote bool) error {
-	for _, address := range []string{t.URL, t.After, t.DiskAfter} {
-		if address == "" && t.URL != "" {
-			continue
-		}
-		u, err := url.Parse(address)
-		if err != nil {
-			return series.Errorf(series.ErrInvalid, "target %s: %w", t.Name, err)
-		}
-		if (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "" {
-			return series.Errorf(series.ErrInvalid, "target %s: %q is not an http URL", t.Name, address)
-		}
-		if !remote && !isLoopback(u.Hostname()) {
-			return series.Errorf(series.ErrInvalid, "target %s: %s is not a loopback address; use --allow-remote to allow it", t.Name, u.Host)
-		}
-	}
-	return nil
-}
-
-// isLoopback asks no resolver: a name other than localhost could change.
-func isLoopback(host string) bool {
-	ip := net.ParseIP(host)
-	return host == "localhost" || (ip != nil && ip.IsLoopback())
-}
-
-// Validate wants at least one target, names that are unique and, without remote, only
-// addresses of this machine. Errors wrap series.ErrInvalid.
-func Validate(targets []Target, remote bool) error {
-	if len(targets) == 0 {
-		return series.Errorf(series.ErrInvalid, "no target specified")
-	}
-	seen := map[string]bool{}
-	for _, t := range targets {
-		if seen[t.Name] {
-			return series.Errorf(series.ErrInvalid, "duplicate target name %q", t.Name)
-		}
-		seen[t.Name] = true
-		if err := t.validate(remote); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 const (
