@@ -22,9 +22,11 @@ import (
 	"herringbone/storage/usage"
 )
 
-// This file tells what tenants use. Samples are counted as they are written to files, and committed with these: once,
-// whichever node does it, and again never. Those in memory are counted when somebody asks. Series are counted in
-// the files. The rest comes from a usage.Meter.
+// This file tells what tenants use. Samples are counted as they are written to files, and the count is committed with those,
+// whichever node flushes. A sample that is in two flushes therefore counts twice: one that a client sends again, and one of a
+// write that Store.appendPart repeats in the next generation. Queries still return it once.
+//
+// Samples in memory are counted when somebody asks. Series are counted in the files. The rest comes from a usage.Meter.
 
 // samplesByDay counts samples by tenant, day and metric. The zero value has none.
 type samplesByDay struct {

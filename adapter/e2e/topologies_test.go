@@ -97,6 +97,7 @@ func (s *topology) fill() {
 		shard[0].flush()
 	}
 	s.rows = s.awaitFlushedRows()
+	s.checkFlushedRows()
 	s.files, s.FileBytes = first.liveFiles()
 	// Any replica may receive the last write, and rate() is exact only for a counter that did not start at zero.
 	for i, n := range slices.Concat(s.shards...) {
@@ -117,9 +118,6 @@ func (s *topology) fill() {
 
 // awaitFlushedRows returns the number of rows in files once all nodes list the files of all shards. A node learns of the files of other
 // nodes when it next reads the catalog.
-//
-// There can be more rows than samples. Replicas that lose contact, as they may during a slow start, end their generation. A write that
-// finds this out is repeated in the next one, and is in the files of both until they are merged.
 func (s *topology) awaitFlushedRows() (rows int) {
 	await(s.nodes[0].t, "all nodes to list the same files", time.Minute, func() (err error) {
 		var listed []string
@@ -134,6 +132,26 @@ func (s *topology) awaitFlushedRows() (rows int) {
 		return err
 	})
 	return rows
+}
+
+// checkFlushedRows compares the rows in files, and the samples that queries find, with the one sample of each series.
+//
+// Only a cluster can have more rows than samples. Replicas that lose contact, as they may during a slow start, end their generation.
+// A write that finds this out is repeated in the next one, and is in the files of both until they are merged.
+func (s *topology) checkFlushedRows() {
+	t, maxRows := s.nodes[0].t, topologySeries
+	if len(s.nodes) > 1 {
+		maxRows = 2 * topologySeries
+	}
+	if s.rows < topologySeries || s.rows > maxRows {
+		t.Errorf("%s: the files have %d rows, want %d to %d", s.Name, s.rows, topologySeries, maxRows)
+	}
+	for _, n := range s.nodes {
+		const count = "SELECT ((SELECT count(*) FROM load) + (SELECT count(*) FROM latency))::BIGINT"
+		if got := fmt.Sprint(n.mustSQL(count).Rows[0][0]); got != strconv.Itoa(topologySeries) {
+			t.Errorf("%s: %s counts %s samples, want %d", s.Name, n.name, got, topologySeries)
+		}
+	}
 }
 
 // writeTopologySeries sends one sample of each series. Every tenth is a native histogram.

@@ -1,7 +1,7 @@
 // Package usage is the words for what tenants use, by day, and counts what no file and no log tells.
 //
-// Samples are counted where they are written to files, so they are counted once, whatever ends the node, and series
-// and bytes are read from the files themselves: see package storage. A Meter has the rest, which is queries and what
+// Samples are counted where they are written to files, so a crash changes no count, but a sample in two flushes counts twice.
+// Series and bytes are read from the files themselves: see package storage. A Meter has the rest, which is queries and what
 // was refused or received, until it is written to the catalog.
 package usage
 
