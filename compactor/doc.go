@@ -19,6 +19,10 @@
 // point leaves files that nobody names, or removed files whose objects are still
 // there; both are found again from the catalog.
 //
+// A job that drops raw samples announces its period in the catalog, gives way to unflushed and new samples, and commits only if
+// no write has cancelled the announcement (droporder.go). If a size limit needs a job that has given way, writes to that
+// period pause until it is done (pausewrites.go).
+//
 // Errors: a job that fails is tried again later and holds up no other. A file
 // that is damaged is put in quarantine: it stays live, so that queries that need
 // what is damaged in it fail by its name, and no job reads it. Only Run logs.

@@ -36,5 +36,8 @@
 // fenced, so that a late copy cannot undo later writes (forward.go). A node that returns after the cluster has
 // continued without it recovers the missing samples from its old WAL (oldwal.go).
 //
+// During a layout change, the moving tenants' writes pause, their shards flush, and the new layout takes effect. An idle node
+// takes a free slot in vacancy.go. A delete also covers failed writes that only one replica has (unseen.go).
+//
 // wire.go has what nodes say to each other. Package peer has the connections, and gives up on a node that hangs.
 package ring

@@ -15,6 +15,9 @@
 // at a start, or during an outage of the catalog or the bucket, is only in the log (unload.go) until its flush reads it back
 // (replay.go).
 //
+// The size of a generation grows with the number of series, because each flush writes all their labels again (flushsize.go).
+// Flushes and compactions start garbage collections early, so that their garbage does not determine the peak memory (package work).
+//
 // # Reads
 //
 // A query checks once that the node is current (current.go).
@@ -22,12 +25,18 @@
 // between them is seen once or twice, never zero times. Package read does the rest. SQL reads files by itself:
 // Tables (tables.go), Unflushed (unflushed.go) and, after that, Snapshot tell it what there is.
 //
+// A whole tenant's cardinality is the sum of the lengths of each shard's postings (cardinality.go), unless an index could lack
+// series or show deleted ones (indexgaps.go).
+//
 // # Deletes
 //
 // What is to be hidden is flushed, because a tombstone reaches files only; the rows that it hides are
 // counted, by indexes where whole series lie inside its range; then the tombstone is committed while
 // no flush can begin, and it is the receipt (delete.go). Queries leave out the rows from then on;
 // compaction takes them out of the files later.
+//
+// A node that was away may have missed deletes. It reads the later requests from the catalog, and applies them to its WAL. If
+// that list is incomplete, it withholds the samples until an administrator restores or removes them (misseddeletes.go).
 //
 // # Other nodes
 //

@@ -7,5 +7,13 @@
 // outputs by window and size (outputs.go), verifies them (verify.go) and commits. While
 // others wait for a core it makes way (package work).
 //
+// A job cuts its output into a run of files with consecutive ranges of series. It holds one index block of one file per run, so
+// its memory does not depend on the number of series.
+//
+// If a rule drops raw samples, the job that writes their aggregates removes them in the same commit. It runs again when a period
+// gets more samples, and also replaces finer aggregates with coarser ones (replace.go). Nothing else drops raw samples. Series
+// that aggregates cannot represent stay raw: native histograms and, with their feature flags, deltas. Where samples were dropped,
+// coarsen.go keeps the other aggregates up to date.
+//
 // A crash at any point leaves objects that no commit names, or inputs that stay.
 package merge

@@ -15,5 +15,10 @@
 //
 // records.go is what stands in the frames of the log, apply.go puts it into a generation.
 //
+// Series with only old, imported samples are history, which uses spare memory and leaves at the next flush (imported.go).
+// A limit per team is one more count beside a tenant's active series (teamcounts.go). writers.go rejects the cumulative samples
+// of a process if a younger one writes the series. replay.go divides a WAL segment between cores by series, which keeps the
+// order of each series' writes.
+//
 // Nothing here does I/O. All methods may be called from any goroutine.
 package head

@@ -14,6 +14,10 @@
 // which a snapshot and a commit need. WriteInOrder and WriteQueued are for rows that are not logged. ReadUnchecked and WriteUnchecked
 // skip the log's protection, so each use needs a reason.
 //
+// Recovery reads the facts, decides in a pure function (package bucketlog), and then acts. Each row of the specification is one
+// case and one test. Package db checks every statement against the durability that its transaction names, so no change can
+// bypass the log.
+//
 // A Journal without Options.Log is valid. Commands use one to inspect a catalog, and to change one that has no log position.
 //
 // The tests are in package catalog, because they commit real edits.
