@@ -67,7 +67,7 @@ var doors = map[string]string{
 	"github.com/apache/iceberg-go":            "storage/iceberg",
 	"github.com/duckdb":                       "sql/duck",
 	"github.com/landlock-lsm":                 "sql/duck",
-	"github.com/chzyer/readline":              "adapter/terminal",
+	"github.com/ergochat/readline":            "adapter/terminal",
 	"github.com/schollz/progressbar":          "adapter/terminal",
 	"modernc.org/sqlite":                      "storage/catalog/db",
 	"github.com/jackc/pgx":                    "storage/catalog/db",

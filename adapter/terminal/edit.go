@@ -16,7 +16,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/chzyer/readline"
+	"github.com/ergochat/readline"
 	"github.com/jedib0t/go-pretty/v6/text"
 
 	"herringbone/sql/syntax"
@@ -41,11 +41,11 @@ func (s *session) dialogue(ctx context.Context) error {
 	s.tell("Using %s. Type \\? for help.", s.opts.URL)
 	var sc script
 	for ctx.Err() == nil {
-		rl.SetPrompt(prompt)
+		next := prompt
 		if sc.pending.Len() > 0 {
-			rl.SetPrompt(morePrompt)
+			next = morePrompt
 		}
-		line, err := rl.Readline()
+		line, err := s.readLine(rl, next)
 		switch {
 		case errors.Is(err, readline.ErrInterrupt):
 			sc.rest()
@@ -64,6 +64,18 @@ func (s *session) dialogue(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// dumbTerminal reports whether the terminal lacks escape sequences. The editor would wait for it to report the cursor's position.
+func dumbTerminal() bool { return os.Getenv("TERM") == "dumb" }
+
+func (s *session) readLine(rl *readline.Instance, prompt string) (string, error) {
+	if rl.GetConfig().FuncIsTerminal() {
+		rl.SetPrompt(prompt)
+	} else {
+		fmt.Fprint(s.opts.Out, prompt)
+	}
+	return rl.ReadLine()
 }
 
 // interruptible runs f with a context that Ctrl-C ends.
@@ -95,7 +107,7 @@ func (s *session) openTerminal(ctx context.Context) (*readline.Instance, error) 
 		s.opts.HistoryFile = ""
 	}
 	config := &readline.Config{
-		Prompt:            prompt,
+		Stdin:             s.opts.In,
 		HistoryFile:       s.opts.HistoryFile,
 		HistoryLimit:      10_000,
 		HistorySearchFold: true,
@@ -104,13 +116,13 @@ func (s *session) openTerminal(ctx context.Context) (*readline.Instance, error) 
 		Stderr:            s.opts.Err,
 		EOFPrompt:         "\n",
 	}
-	if s.opts.In != os.Stdin {
-		config.Stdin = readline.NewCancelableStdin(s.opts.In)
+	if dumb := dumbTerminal(); dumb || s.opts.In != os.Stdin {
 		config.FuncMakeRaw = func() error { return nil }
 		config.FuncExitRaw = func() error { return nil }
-		config.ForceUseInteractive = true
+		config.FuncIsTerminal = func() bool { return !dumb }
+		config.FuncGetSize = func() (width, height int) { return 80, 24 }
 	}
-	rl, err := readline.NewEx(config)
+	rl, err := readline.NewFromConfig(config)
 	if err != nil {
 		return nil, fmt.Errorf("open terminal: %w", err)
 	}

@@ -12,7 +12,5 @@ func TestMain(m *testing.M) {
 	// These libraries leave their goroutines running until the command exits.
 	packagetest.Main(m,
 		goleak.IgnoreAnyFunction("github.com/schollz/progressbar/v3.NewOptions64.func1"),
-		goleak.IgnoreAnyFunction("github.com/chzyer/readline.(*CancelableStdin).ioloop"),
-		goleak.IgnoreAnyFunction("github.com/chzyer/readline.(*Operation).ioloop"),
-		goleak.IgnoreAnyFunction("github.com/chzyer/readline.DefaultOnWidthChanged.func1.1"))
+		goleak.IgnoreAnyFunction("github.com/ergochat/readline/internal/platform.DefaultOnSizeChanged.func1.1"))
 }

@@ -365,6 +365,9 @@ type terminal struct {
 func (tm *terminal) Write(p []byte) (int, error) {
 	tm.mu.Lock()
 	defer tm.mu.Unlock()
+	if bytes.Contains(p, []byte("\x1b[6n")) { // A request for the cursor's position.
+		go func() { _, _ = io.WriteString(tm.keys, "\x1b[1;1R") }() // It fails if the shell has ended.
+	}
 	tm.seen.Write(p)
 	tm.cond.Broadcast()
 	return len(p), nil
@@ -400,6 +403,12 @@ func (tm *terminal) typed(text string) {
 // openDialogue starts a shell at a terminal and waits for its first prompt.
 func openDialogue(t *testing.T, o Options) *terminal {
 	t.Helper()
+	return openDialogueOn(t, "xterm", o)
+}
+
+func openDialogueOn(t *testing.T, term string, o Options) *terminal {
+	t.Helper()
+	t.Setenv("TERM", term)
 	keysRead, keys := io.Pipe()
 	t.Cleanup(func() { keys.Close() })
 	tm := &terminal{t: t, keys: keys, done: make(chan error, 1)}
@@ -436,6 +445,17 @@ func TestWordsThatLeave(t *testing.T) {
 	}
 	if got := n.queries(); len(got) > 0 {
 		t.Errorf("the node was asked %q", got)
+	}
+}
+
+func TestDumbTerminal(t *testing.T) {
+	tm := openDialogueOn(t, "dumb", Options{URL: newNode(t).URL})
+	tm.typed("SELECT 1\n")
+	tm.expect("...> ")
+	tm.typed(";\nexit\n")
+	tm.quits()
+	if shown := tm.seen.String(); !strings.Contains(shown, "(2 rows)") || strings.Contains(shown, "\x1b") {
+		t.Errorf("the terminal shows %q", shown)
 	}
 }
 
