@@ -67,8 +67,6 @@ type node struct {
 	logged  atomic.Pointer[func(line string)] // Called with each line of its server log.
 	missed  atomic.Pointer[manifest.Layout]   // The last shard layout that it learned of.
 	log     seriestest.Log
-
-	ignoresNeighbours bool // Its reads show what it has itself, even if another unreplicated node has more.
 }
 
 // newCluster starts one shard on SQLite.
@@ -356,9 +354,6 @@ func (n *node) read() (map[string]map[int64]float64, error) {
 func (n *node) readSpan(from, to int64) (map[string]map[int64]float64, error) {
 	ctx, cancel := context.WithTimeout(n.t.Context(), 20*time.Second)
 	defer cancel()
-	if n.ignoresNeighbours {
-		ctx = series.IgnoreNeighbours(ctx)
-	}
 	set, err := n.store.Select(ctx, series.DefaultTenant, series.Query{MinT: from, MaxT: to,
 		Matchers: []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, labels.MetricName, "m")}})
 	if err != nil {

@@ -34,7 +34,8 @@ import (
 	"herringbone/storage/usage"
 )
 
-// neighbourNode is an unreplicated node that shares a catalog.
+// neighbourNode is an unreplicated node that shares a catalog. Two of them overlap when one is replaced while it is cut off.
+// They run as auxiliary nodes, so that neither is refused or fails its reads: deletes must be safe without the serving lease.
 type neighbourNode struct {
 	node
 	name    string
@@ -72,7 +73,7 @@ func newNeighbours(t *testing.T) (a, b *neighbourNode) {
 	}
 	c := &cluster{t: t, url: sqlitePath(t)}
 	start := func(name string) *neighbourNode {
-		n := &neighbourNode{node: node{cluster: c, dir: t.TempDir(), id: "directory" + name, ignoresNeighbours: true}, name: name, objects: objects, disk: fullDisk{FS: quick}}
+		n := &neighbourNode{node: node{cluster: c, dir: t.TempDir(), id: "directory" + name}, name: name, objects: objects, disk: fullDisk{FS: quick}}
 		if err := n.open(); err != nil {
 			t.Fatal(err)
 		}
@@ -94,7 +95,8 @@ func (n *neighbourNode) open() (err error) {
 	}
 	n.catalog = openShared(n.t, n.url, with)
 	n.ring, err = Open(ctx, Options{
-		Catalog: n.catalog, Shared: true, Self: Node{ID: o.Node, Name: n.name, Size: 1}, About: member.About{Roles: []string{"ingest"}, StoreFormat: series.LatestFormat},
+		Catalog: n.catalog, Shared: true, Auxiliary: true, Self: Node{ID: o.Node, Name: n.name, Size: 1},
+		About: member.About{Roles: []string{"ingest"}, StoreFormat: series.LatestFormat},
 		Files: quick, Dir: n.dir, Limits: o.Limits, Registerer: prometheus.NewRegistry(), Logger: log,
 	})
 	if err != nil {
@@ -365,16 +367,20 @@ func TestFlushNeighbours(t *testing.T) {
 	})
 }
 
-func TestWarningOfOtherWriters(t *testing.T) {
+// Before a separate compactor drops raw samples, the serving node flushes those that it has in the period, and no others.
+func TestSeparateCompactorRequestsAFlush(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		a, b := newNeighbours(t)
-		b.ring.warnOfOtherWriters()
-		a.crash()
-		b.deleteOrForget("x", a)
-		b.ring.warnOfOtherWriters()
-		if log := b.log.String(); strings.Count(log, "without a cluster") != 1 || !strings.Contains(log, "nodes=[a]") {
-			t.Errorf("want one warning, while node a was running:\n%s", log)
+		serving, compactor := newNeighbours(t)
+		serving.append("late", 10)
+		check := func(maxT int64, want samplesBySeries) {
+			t.Helper()
+			if found, err := compactor.store.HasUnflushed(t.Context(), series.DefaultTenant, "", 0, maxT); found || err != nil {
+				t.Fatalf("unflushed samples up to %d: %t, %v", maxT, found, err)
+			}
+			compactor.expect(want)
 		}
+		check(9, samplesBySeries{})
+		check(10, samplesBySeries{"late": {10: 1}})
 	})
 }
 

@@ -87,6 +87,7 @@ func TestInterruptedStart(t *testing.T) {
 	onBothCatalogs(t, func(t *testing.T, url string) {
 		s := newStartRig(t, url)
 		observer := s.register("observer", "ingest", 3, t.TempDir())
+		s.kill("observer") // No node outside the cluster starts beside a running replica.
 		for _, kind := range []struct {
 			name, role string
 			replicas   int
@@ -110,7 +111,8 @@ func TestInterruptedStart(t *testing.T) {
 					s.must(r.ReportUnflushed(t.Context(), true))
 				}
 				s.must(s.catalog.Current(t.Context()))
-				if names := observer.Unflushed(); slices.Contains(names, name) != kind.hasWAL {
+				writable := kind.role == "ingest" && kind.replicas == 1
+				if names := observer.Unflushed(); slices.Contains(names, name) != (kind.hasWAL || writable) {
 					t.Errorf("%s: during its start, reads fail because of %v", name, names)
 				}
 				if killed {
@@ -118,7 +120,7 @@ func TestInterruptedStart(t *testing.T) {
 				} else {
 					s.must(r.Close())
 				}
-				mayHaveAcceptedWrites := killed && kind.role == "ingest" && kind.replicas == 1
+				mayHaveAcceptedWrites := killed && writable
 				awaited := kind.hasWAL || mayHaveAcceptedWrites
 				s.expect(observer, name, awaited, awaited)
 				if awaited {

@@ -297,7 +297,7 @@ func (c *client) announce(ctx context.Context, to []Node) {
 }
 
 // ServeForget handles a POST that declares the node in the "node" parameter permanently lost. In a cluster, this frees
-// its slot for another node. Among nodes that only share a catalog, it stops the others from waiting for its unflushed
+// its slot for another node. Outside a cluster, it stops its successor from waiting for its unflushed
 // samples. With the "disk" parameter instead, it calls ForgetDisk.
 func (r *Ring) ServeForget(w http.ResponseWriter, req *http.Request) {
 	name := req.FormValue("node")

@@ -56,7 +56,7 @@ func catalogAt(t *testing.T, path string) *catalog.Catalog {
 
 func join(t *testing.T, c *catalog.Catalog, name, id string) joined {
 	t.Helper()
-	return joinWith(t, c, member.Options{Name: name, ID: id, Compacts: true})
+	return joinWith(t, c, member.Options{Name: name, ID: id, Compacts: true, Auxiliary: true})
 }
 
 func joinWith(t *testing.T, c *catalog.Catalog, o member.Options) joined {
@@ -96,7 +96,8 @@ func testUnflushed(t *testing.T, start starts) {
 			t.Errorf("node %s finds %q, want %q", m.name, got, want)
 		}
 	}
-	check(a)
+	check(b) // A compactor serves no reads.
+	b = joinWith(t, b.catalog, member.Options{Name: "b", ID: "2"})
 	check(b, "a")
 	if err := a.ReportUnflushed(t.Context(), false); err != nil {
 		t.Fatal(err)
@@ -116,10 +117,10 @@ func testUnflushed(t *testing.T, start starts) {
 	check(joinWith(t, b.catalog, member.Options{Name: "b", ID: "2", InCluster: true}), "renamed")
 }
 
-// A delete waits for a node that accepts writes even if that node reports nothing unflushed: it may have
+// Reads and deletes wait for a node that accepts writes even if that node reports nothing unflushed: it may have
 // been unable to. A clean stop ends this, and a crash does not.
 func testWritable(t *testing.T, url string) {
-	a := nodesOf(t, url)("a", "1", false)
+	a := joinWith(t, nodesOf(t, url)("a", "1", false).catalog, member.Options{Name: "a", ID: "1", InCluster: true})
 	start := func() *member.Member {
 		r, err := Open(t.Context(), Options{Catalog: a.catalog, Shared: true, Self: Node{ID: "2", Name: "b", Size: 1}, About: member.About{Roles: []string{"ingest"}}})
 		if err == nil {
@@ -139,8 +140,8 @@ func testWritable(t *testing.T, url string) {
 	if ask(500*time.Millisecond) == nil {
 		t.Error("a delete did not wait for a running node")
 	}
-	if names := a.Unflushed(); len(names) > 0 {
-		t.Errorf("reads fail because of %v", names)
+	if names := a.Unflushed(); !slices.Equal(names, []string{"b"}) {
+		t.Errorf("reads wait for %v, but a running node may be accepting writes", names)
 	}
 	held, err := a.catalog.Leases(t.Context(), member.NamePrefix+"b")
 	if err != nil || len(held) != 1 {

@@ -36,6 +36,8 @@ type Options struct {
 	About  member.About
 	// Compacts is set if this node takes part in compaction.
 	Compacts bool
+	// Auxiliary is set if this node neither accepts writes nor runs queries. Outside a cluster, all other nodes exclude each other.
+	Auxiliary bool
 
 	// Self is this node. Its Size is the replication factor; 1 means that there is no cluster.
 	Self Node
@@ -82,8 +84,6 @@ type Ring struct {
 	direct *client
 
 	inCluster bool // It shares its catalog, and queries the replicas of a cluster.
-
-	ran atomic.Bool // Run has been called, and releases the names.
 
 	rollbacks     prometheus.Counter
 	tlsMismatches work.Repeated
@@ -189,7 +189,8 @@ func Open(ctx context.Context, o Options) (_ *Ring, err error) {
 	}()
 	if o.Shared {
 		self := member.Options{
-			Name: o.Self.Name, ID: o.Self.ID, Compacts: o.Compacts, InCluster: o.Self.Size > 1, Replica: o.Listen != nil, QueryPool: o.About.QueryPool,
+			Name: o.Self.Name, ID: o.Self.ID, Compacts: o.Compacts, Auxiliary: o.Auxiliary,
+			InCluster: o.Self.Size > 1, Replica: o.Listen != nil, QueryPool: o.About.QueryPool,
 		}
 		if !self.Replica {
 			hasWAL, err := backup.HasPrivateWAL(o.Dir, 0)
@@ -205,7 +206,7 @@ func Open(ctx context.Context, o Options) (_ *Ring, err error) {
 		o.About.AssignedShard = o.Self.Assigned
 		defer func() {
 			if err != nil {
-				r.abandonStart()
+				r.releaseNames()
 			}
 		}()
 		if err := r.TellAbout(ctx, o.About); err != nil {
@@ -261,9 +262,6 @@ func (r *Ring) Serve(s *storage.Store) series.Sink {
 		r.appliedDeletes = s.AppliedDeletes
 		r.recovery = r.newRecovery(s, s)
 		r.recovery.FlushFrozen = s.FlushFrozen
-		if r.Shared() && !r.clustered() {
-			r.recovery.FlushAll = s.FlushAll
-		}
 		return s
 	}
 	r.open(s)
@@ -308,7 +306,6 @@ func (r *Ring) localStore() (localStore, error) {
 // Run renews this node's name, serves other nodes and maintains connections to them until ctx ends. If any of these
 // tasks fails, all of them stop.
 func (r *Ring) Run(ctx context.Context) error {
-	r.ran.Store(true)
 	g, ctx := errgroup.WithContext(ctx)
 	run := func(loop func(context.Context) error) { g.Go(func() error { return loop(ctx) }) }
 	if r.recovery != nil {
@@ -327,19 +324,10 @@ func (r *Ring) Run(ctx context.Context) error {
 	case r.Shared(): // Replicas receive flush requests directly instead.
 		run(func(ctx context.Context) error { return r.AnswerNeighbours(ctx, r.log, r.calls.Load().ask) })
 		if slices.Contains(r.opts.About.Roles, "ingest") {
-			r.warnOfOtherWriters()
 			run(func(ctx context.Context) error { return r.ReportAppliedDeletes(ctx, r.log, r.appliedDeletes) })
 		}
 	}
 	return g.Wait()
-}
-
-// warnOfOtherWriters is for a node that accepts writes without replication.
-func (r *Ring) warnOfOtherWriters() {
-	if others := r.OtherWriters(); len(others) > 0 {
-		r.log.Warn("other nodes accept writes into this catalog without a cluster, so queries fail while they have unflushed samples; "+
-			"add a cluster block to the configuration of all nodes", "nodes", others)
-	}
 }
 
 // finishMost is how long a stop waits for what other nodes have asked.
@@ -381,9 +369,10 @@ func (r *Ring) finishCalls() {
 	_ = r.server.Shutdown(ctx) // What takes longer is cut off.
 }
 
-// abandonStart releases the names of a node that stops before Run. It has accepted no writes, so deletes wait for it only if it has a WAL.
-func (r *Ring) abandonStart() {
-	if r.Shared() && !r.ran.Load() {
+// releaseNames is for a node that accepts no more writes, but whose names Run has not released: it has failed to start, or
+// another node serves the store. Others then wait for it only if it has unflushed samples.
+func (r *Ring) releaseNames() {
+	if r.Shared() {
 		_ = r.ReleaseNames(context.Background()) // Otherwise they expire.
 	}
 }
@@ -392,7 +381,7 @@ func (r *Ring) abandonStart() {
 func (r *Ring) Close() error {
 	defer r.peers.Close()
 	r.ReleaseDuties()
-	r.abandonStart()
+	r.releaseNames()
 	if r.listener == nil {
 		return nil
 	}

@@ -207,7 +207,6 @@ func (q *query) run() (*Answer, error) {
 		if err := q.mayDelete(); err != nil {
 			return nil, err
 		}
-		q.schema = q.engine.tables.Schema(series.IgnoreNeighbours(q.ctx), q.tenant) // The delete makes them flush.
 	}
 	if q.command.Explain && !q.command.Delete && q.filter.Restricts() {
 		return nil, errTenantWide("EXPLAIN") // It counts the files and rows of all series.

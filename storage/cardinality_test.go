@@ -96,18 +96,25 @@ func TestActiveSeriesNeedEveryShard(t *testing.T) {
 	}
 }
 
-// quietNeighbours have no unflushed samples.
-type quietNeighbours struct{ shardrpc.Shard }
+// replacedNodes have unflushed samples.
+type replacedNodes struct {
+	shardrpc.Shard
+	names []string
+}
 
-func (quietNeighbours) Unflushed() []string                         { return nil }
-func (quietNeighbours) ReportUnflushed(context.Context, bool) error { return nil }
+func (n *replacedNodes) Unflushed() []string                       { return n.names }
+func (*replacedNodes) ReportUnflushed(context.Context, bool) error { return nil }
 
-func TestActiveSeriesAreNotCountedBesideOtherWriters(t *testing.T) {
+func TestActiveSeriesOnASharedCatalog(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, func(o *Options) { o.Neighbours = quietNeighbours{} })
-	r.append(floats("a", 1))
-	if got := countsOf(t, r.store); got != nil {
-		t.Errorf("got %v", got)
+	for name, replaced := range map[string][]string{"alone": nil, "after a replaced node has flushed": {"old"}} {
+		others := &replacedNodes{names: replaced}
+		r := newRig(t, func(o *Options) { o.Neighbours = others })
+		r.append(floats("a", 1))
+		others.names = nil
+		if got := countsOf(t, r.store); (got != nil) != (replaced == nil) {
+			t.Errorf("%s: the index counts %v", name, got)
+		}
 	}
 }
 

@@ -113,16 +113,16 @@ func (s *Store) sharesCatalog() bool { return s.opts.Neighbours != nil || s.opts
 // The caller has checked the catalog, and takes its snapshot afterwards. A neighbour reports samples before it acknowledges them,
 // and withdraws that report only after it has committed their files. So if there is no report, the snapshot has the samples.
 func (s *Store) checkNeighbours(ctx context.Context) error {
-	if s.opts.Neighbours == nil || series.IgnoresNeighbours(ctx) {
+	if s.opts.Neighbours == nil {
 		return nil
 	}
 	names := s.opts.Neighbours.Unflushed()
 	if len(names) == 0 {
 		return nil
 	}
-	err := series.Errorf(series.ErrNotReady, "node %s may have unflushed samples, which this node cannot read because they do not form a cluster: "+
-		"add a cluster block to the configuration of all nodes, or send writes and queries to a single node. "+
-		"If a node is down, start it or, if it is permanently lost, forget it (POST /-/replicas/forget?node=%s)", strings.Join(names, ", "), names[0])
+	err := series.Errorf(series.ErrNotReady, "node %s may have unflushed samples, which this node cannot read. "+
+		"If it is running, stop it, or set cluster.replicas above 1 on all nodes. If it is down, start it (with --roles=compact if this node has replaced it) "+
+		"or, if it is permanently lost, forget it (POST /-/replicas/forget?node=%s)", strings.Join(names, ", "), names[0])
 	if series.PartialOf(ctx).Accepts(err) {
 		return nil
 	}

@@ -47,6 +47,6 @@
 //     call the methods in replica.go.
 //   - A shardrpc.Shard is the nodes of another shard. They are queried for unflushed samples, and
 //     serve them through shardserver.go.
-//   - Neighbours (neighbours.go) share only the catalog and the bucket. They can be asked to flush, but
-//     cannot be queried.
+//   - Neighbours (neighbours.go) share only the catalog and the bucket, such as a node that this one has
+//     replaced. They can be asked to flush, but cannot be queried.
 package storage

@@ -19,12 +19,12 @@ func (s *Store) HasUnflushed(ctx context.Context, t series.Tenant, partition str
 	if err := s.catalog.Current(ctx); err != nil {
 		return false, err
 	}
-	// The memory of neighbours cannot be read, so they flush if they have such samples, as they do for a delete.
+	// A separate compactor cannot read the memory of a single node, so that node flushes if it has such samples, as for a delete.
 	flush := shardrpc.FlushForDelete(t, series.TimeRange{MinT: minT, MaxT: maxT}, shardrpc.Delete{ID: ulid.Make().String(), Matchers: q.Matchers})
 	if err := s.flushNeighbours(ctx, flush); err != nil {
 		return false, err
 	}
-	set, err := s.Unflushed(series.IgnoreNeighbours(ctx), t, q)
+	set, err := s.Unflushed(ctx, t, q)
 	if err != nil {
 		return false, err
 	}

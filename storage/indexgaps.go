@@ -16,6 +16,7 @@ import (
 //   - After a start, the index lacks the series that were flushed before.
 //   - After a change of the shard layout, a series can be in the index of its old shard, its new one, or both.
 //   - After a replica was cut off, it lacks the series of the writes that the others flushed in the meantime.
+//   - After a node that it has replaced returns, it lacks the series which that node flushes.
 //   - After a delete, it can have series whose samples are gone, and whose labels must not be shown any more.
 //
 // A gap closes by itself. Once SeriesIdle has passed, each of those series has either been written again or become idle, and the
@@ -87,7 +88,8 @@ func (g *indexGaps) closeAfterPurge(cutoff time.Time) {
 	maps.DeleteFunc(g.opened, func(_ series.Tenant, at time.Time) bool { return at.Add(purgeEvery).Before(cutoff) })
 }
 
-// observeIndexGaps opens a gap on its first call, which Open makes, and whenever the shard layout has changed.
+// observeIndexGaps opens a gap on its first call, which Open makes, whenever the shard layout has changed, and while
+// Neighbours have unflushed samples.
 func (s *Store) observeIndexGaps() {
 	g := &s.gaps
 	g.mu.Lock()
@@ -96,20 +98,18 @@ func (s *Store) observeIndexGaps() {
 	layout := snapshot.Layout()
 	changed := g.layout == nil || !g.layout.Equal(&layout.Assignment)
 	mayHaveFiles := snapshot.Len() > 0 || !s.catalog.Known() || s.catalog.Provisional() // Otherwise all series are in memory.
-	if changed && mayHaveFiles {
+	awaitsNeighbour := s.opts.Neighbours != nil && len(s.opts.Neighbours.Unflushed()) > 0
+	if changed && mayHaveFiles || awaitsNeighbour {
 		g.openLocked(AllTenants, s.now())
 	}
 	g.layout = layout
 }
 
-// mayHaveUnseenFlushes reports whether files can have series that this node has never seen, although no gap is open. It has to be
+// mayHaveUnseenFlushes reports whether files can have series that this replica has never seen, although no gap is open. It has to be
 // called before looking at the gaps, which open before a superseded generation is dropped.
 func (s *Store) mayHaveUnseenFlushes() bool {
 	s.observeIndexGaps()
-	if s.ownLog() {
-		return s.opts.Neighbours != nil
-	}
-	return s.holdsSuperseded()
+	return !s.ownLog() && s.holdsSuperseded()
 }
 
 // missedFrames reports whether the flush of a segment may have had writes that this node has not seen. held has the number of the

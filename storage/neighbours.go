@@ -10,8 +10,8 @@ import (
 	"herringbone/storage/shardrpc"
 )
 
-// Neighbours are nodes that share only the catalog and the bucket with this one: none of them can ask
-// another for what it has in memory. All methods may be called from any goroutine.
+// Neighbours are nodes whose memory this one cannot read, because they share only the catalog and the bucket. They are the
+// node that this one has replaced or, on a separate compactor, the node that serves the store. All methods may be called from any goroutine.
 type Neighbours interface {
 	// Unflushed names those that may have samples which are in no file of the catalog's snapshot.
 	Unflushed() []string
@@ -35,8 +35,7 @@ type note struct {
 }
 
 // begin is called before a write, and its end after it. If the catalog cannot be reached, the write
-// continues and settle tells them later. Their deletes still wait for this node, and their
-// queries fail once its lease has expired.
+// continues and settle tells them later. They wait for this node anyway, for as long as it accepts writes.
 func (n *note) begin(ctx context.Context) (end func()) {
 	if n.neighbours == nil {
 		return func() {}

@@ -50,9 +50,9 @@ func (s *Store) FlushNeighbours(ctx context.Context) (absent bool, err error) {
 	return absent, s.flushNeighbours(ctx, shardrpc.FlushAll())
 }
 
-// HasTenant reports whether a tenant has samples, names or metadata, other than unflushed ones on Neighbours.
+// HasTenant reports whether a tenant has samples, names or metadata.
 func (s *Store) HasTenant(ctx context.Context, t series.Tenant) (bool, error) {
-	if tables, err := s.Tables(series.IgnoreNeighbours(ctx), t); err != nil || len(tables) > 0 {
+	if tables, err := s.Tables(ctx, t); err != nil || len(tables) > 0 {
 		return err == nil, err
 	}
 	metadata, err := s.catalog.Metadata(ctx, t, "", 1)

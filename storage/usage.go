@@ -173,7 +173,7 @@ func (u *Usage) Each(ctx context.Context, tenants []series.Tenant, from, to int6
 // EachSelected is Each for any selection.
 func (u *Usage) EachSelected(ctx context.Context, of catalog.UsageSelection, from, to int64, fn func(*usage.Day) error) error {
 	if u.store.mayMissDeletes() {
-		if err := u.store.current(series.IgnoreNeighbours(ctx), AllTenants); err != nil {
+		if err := u.store.current(ctx, AllTenants); err != nil {
 			return err
 		}
 	}
@@ -354,7 +354,6 @@ func (u *Usage) seriesOf(ctx context.Context, of *usage.Day) (usage.Day, error) 
 	if d.Counted == 0 {
 		return d, nil
 	}
-	ctx = series.IgnoreNeighbours(ctx) // The day is counted again when their flush adds samples to it.
 	matchers, err := u.store.usageBatches(ctx, d.Tenant, max(int64(u.store.KnownSeriesIn(d.Tenant)), of.All[usage.ActiveSeries]))
 	if err != nil {
 		return d, err

@@ -23,7 +23,7 @@ type Config struct {
 	// Object storage for the Parquet files. If unset, files are stored in the data directory.
 	Bucket BucketConfig `yaml:"bucket" reload:"no"`
 	// The catalog is the database that lists the Parquet files. If unset, it is embedded in the data
-	// directory. Nodes can share a PostgreSQL catalog if they also share a bucket.
+	// directory. A cluster or a separate compactor needs PostgreSQL and a shared bucket.
 	Catalog CatalogConfig `yaml:"catalog" reload:"no"`
 	// Replication of unflushed samples between nodes, for high availability.
 	Cluster ClusterConfig `yaml:"cluster" reload:"no"`

@@ -236,7 +236,7 @@ func TestWaitingNodesRecoverDatabase(t *testing.T) {
 
 	empty := storagetest.Database(t)
 	replaced := newNode(t, onPostgres(empty, "b")+bucket)
-	replaced.args = append(replaced.args, "--catalog.wait-for-store")
+	replaced.args = append(replaced.args, "--catalog.wait-for-store", "--roles=compact")
 	replaced.start()
 	replaced.awaitLogged("waiting for another node of the store")
 	d.setConfig(onPostgres(empty, "a") + bucket)

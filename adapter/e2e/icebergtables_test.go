@@ -172,8 +172,11 @@ func TestIcebergShared(t *testing.T) {
 	tier.In(t, tier.Normal, tier.Model)
 	t.Parallel()
 	database, s3 := storagetest.Database(t), storagetest.StartS3(t)
-	h := newIcebergHistory(t, onPostgres(database, "a")+overS3(s3.URL, "x/y"))
-	reader := newNode(t, "roles: [query]\n"+onPostgres(database, "b")+overS3(s3.URL, "x/y"))
+	member := func(name string) string { return onPostgres(database, name) + overS3(s3.URL, "x/y") + inPair(t) }
+	newNode(t, icebergConfig+member("peer")).start()
+	h := newIcebergHistory(t, member("a"))
+	h.awaitStatus("/-/ready?for=writes", http.StatusOK)
+	reader := newNode(t, "roles: [query]\n"+member("b"))
 	reader.startReady()
 	for range 2 {
 		h.write()

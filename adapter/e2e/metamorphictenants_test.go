@@ -165,7 +165,6 @@ func (m *tenantModel) use(o *tenantOwner) {
 		}
 		s := n.withToken(o.token)
 		m.request(s.withHeader("Content-Encoding", "snappy"), o, http.MethodPost, "/api/v1/write", "application/x-protobuf", string(snappy.Encode(nil, body)))
-		m.flushNeighbours()
 		m.request(s, o, http.MethodGet, "/api/v1/query?query="+o.marker, "", "")
 		m.request(s, o, http.MethodGet, sqlPath("SELECT * FROM "+o.marker), "", "")
 		o.samples++
@@ -200,20 +199,9 @@ func (m *tenantModel) tenantReads() []string {
 	return paths
 }
 
-// flushNeighbours flushes the nodes if there are several. They do not replicate, so their reads fail until then.
-func (m *tenantModel) flushNeighbours() {
-	if len(m.nodes) == 1 {
-		return
-	}
-	for _, n := range m.nodes {
-		m.request(n.withToken(m.operator), nil, http.MethodPost, "/-/flush", "", "")
-	}
-}
-
 // check reads everything that an owner can see, on every node.
 func (m *tenantModel) check(o *tenantOwner) {
 	m.t.Helper()
-	m.flushNeighbours()
 	for _, n := range m.nodes {
 		get := func(path string) string { return m.request(n.withToken(o.token), o, http.MethodGet, path, "", "") }
 		for _, path := range m.tenantReads() {
@@ -252,7 +240,7 @@ func (m *tenantModel) checkAll() {
 	}
 }
 
-// TestMetamorphicTenantsOnTwoNodes runs the tenant model on nodes that share a catalog. It deletes only once, because a
+// TestMetamorphicTenantsOnTwoNodes runs the tenant model on two replicas. It deletes only once, because a
 // deletion waits 10 seconds for the other node.
 func TestMetamorphicTenantsOnTwoNodes(t *testing.T) {
 	tier.In(t, tier.Model)
@@ -260,10 +248,9 @@ func TestMetamorphicTenantsOnTwoNodes(t *testing.T) {
 	catalog, objects := storagetest.Database(t), storagetest.StartS3(t).URL
 	var nodes []*runningNode
 	for _, name := range []string{"one", "two"} {
-		n := newNode(t, "tenants: {mode: token}\n"+onPostgres(catalog, name)+overS3(objects, "shared"))
-		n.startReady()
-		nodes = append(nodes, n)
+		nodes = append(nodes, newNode(t, "tenants: {mode: token}\n"+onPostgres(catalog, name)+overS3(objects, "shared")+inPair(t)))
 	}
+	startReplicas(nodes...)
 	m := newTenantModel(seed.Rand(t), t.Logf, nodes...)
 	for _, name := range modelTenants {
 		m.use(m.create(name))

@@ -118,18 +118,18 @@ remote_write: [{url: %[3]q, protobuf_message: %[4]s, queue_config: {batch_send_d
 	pair[other].process.stop()
 }
 
-// TestPairOnSharedCatalog: nodes that share a catalog take the same one of a pair, whichever of them it
+// TestPairOnSharedCatalog: replicas take the same one of a pair, whichever of them it
 // writes to.
 func TestPairOnSharedCatalog(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
 	url, objects := storagetest.Database(t), storagetest.StartS3(t).URL
+	cluster := map[string]string{"one": inPair(t), "two": inPair(t)}
 	config := func(node, failover string) string {
-		return "remote_write: {ha_tracker: {enabled: true, failover_timeout: " + failover + "}}\n" + onPostgres(url, node) + overS3(objects, "shared")
+		return "remote_write: {ha_tracker: {enabled: true, failover_timeout: " + failover + "}}\n" + onPostgres(url, node) + overS3(objects, "shared") + cluster[node]
 	}
 	one, two := newNode(t, config("one", "1h")), newNode(t, config("two", "1h"))
-	one.startReady()
-	two.startReady()
+	startReplicas(one, two)
 	send := func(n *runningNode, replica string) int {
 		t.Helper()
 		body, err := protocolTwo.encode([]sent{{

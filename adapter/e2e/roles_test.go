@@ -16,7 +16,7 @@ import (
 )
 
 // TestRoles: of three nodes over one catalog and one bucket one takes writes, one answers
-// and one compacts. Each refuses the others' work by name.
+// after that has stopped, and one compacts beside both. Each refuses the others' work by name.
 func TestRoles(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
@@ -26,24 +26,17 @@ func TestRoles(t *testing.T) {
 		n := newNode(t, "compaction: {level0_files: 2, level0_age: 0s, settle: 0s, lateness: 0s, interval: 1s}\n"+
 			onPostgres(url, role)+overS3(objects, "roles"))
 		n.args = append(n.args, "--roles="+role)
-		n.startReady()
 		with[role] = n
 	}
 	in, out, compact := with["ingest"], with["query"], with["compact"]
+	in.startReady()
+	compact.startReady()
 	written, from := newModel(), daysAgo(t, 2).UnixMilli()
 	for i := range 4 {
 		list := []sent{{labels: labels.FromStrings("__name__", "roles"), points: []point{floatPoint(from+int64(i)*60_000, float64(i))}}}
 		in.mustSend(protocolTwo, list)
 		written.write(list)
 		in.flush()
-		out.awaitNeighbours()
-		got, err := out.readSamples(from, time.Now().UnixMilli(), everything)
-		if err == nil {
-			err = compare(got, written.answer(from, time.Now().UnixMilli()))
-		}
-		if err != nil {
-			t.Fatalf("after flush %d: %v", i, err)
-		}
 	}
 	await(t, "the compactor to merge", time.Minute, func() error {
 		text, err := compact.get("/metrics")
@@ -55,13 +48,22 @@ func TestRoles(t *testing.T) {
 	wantRefusals(t, in, "query", "/api/v1/query?query=up", "/api/v1/sql?query=SELECT+1", "/federate?match[]=up", "/api/v1/labels")
 	wantRefusals(t, compact, "query", "/api/v1/query?query=up", "/api/v1/sql?query=SELECT+1")
 	wantRefusals(t, in, "compact", "/api/v1/status/compactor")
+	in.process.stop()
+	out.startReady()
+	got, err := out.readSamples(from, time.Now().UnixMilli(), everything)
+	if err == nil {
+		err = compare(got, written.answer(from, time.Now().UnixMilli()))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
 	wantRefusals(t, out, "compact", "/api/v1/status/compactor")
 	for _, path := range []string{"/", "/-/healthy", "/metrics", "/api/v1/status/compactor", "/api/v1/status/config", "/api/v1/status/runtimeinfo"} {
 		if _, err := compact.get(path); err != nil {
 			t.Errorf("the node that compacts: %s: %v", path, err)
 		}
 	}
-	nodes, err := in.get("/api/v1/status/nodes")
+	nodes, err := out.get("/api/v1/status/nodes")
 	for role := range with {
 		if err != nil || !strings.Contains(string(nodes), fmt.Sprintf(`{"name":%q,"roles":[%q],`, role, role)) {
 			t.Errorf("the node %s is not listed: %s %v", role, nodes, err)

@@ -37,7 +37,7 @@ func TestTenantMode(t *testing.T) {
 		}
 	}
 	const labels, write = "/api/v1/labels", "/api/v1/import/prometheus"
-	plain, configured := node("plain", ""), node("configured", "tenants: {mode: token}\n")
+	plain, configured := node("plain", ""), node("configured", "tenants: {mode: token}\nroles: [compact]\n")
 	plain.args = append(plain.args[:3:3], "--self-monitoring=false") // Without the admin API.
 	command := func(args ...string) string {
 		return strings.TrimSpace(runCommand(t, true, append(args, "--config.file="+plain.config)...))

@@ -16,7 +16,7 @@ import (
 	"herringbone/storage/storagetest"
 )
 
-// TestTenants: a Prometheus writes with a token of its tenant to one of two nodes that share a catalog, and is
+// TestTenants: a Prometheus writes with a token of its tenant to one of two replicas, and is
 // read as Grafana asks. Another tenant sees nothing, and a token that was revoked on one node is refused by the
 // other within ten seconds.
 func TestTenants(t *testing.T) {
@@ -24,11 +24,10 @@ func TestTenants(t *testing.T) {
 	t.Parallel()
 	catalog, objects := storagetest.Database(t), storagetest.StartS3(t).URL
 	config := func(node string) string {
-		return "tenants: {mode: token}\n" + onPostgres(catalog, node) + overS3(objects, "shared")
+		return "tenants: {mode: token}\n" + onPostgres(catalog, node) + overS3(objects, "shared") + inPair(t)
 	}
 	one, two := newNode(t, config("one")), newNode(t, config("two"))
-	one.startReady()
-	two.startReady()
+	startReplicas(one, two)
 	command := func(args ...string) string {
 		t.Helper()
 		out, err := exec.Command(adapterBinary, args...).CombinedOutput()
@@ -103,7 +102,7 @@ remote_write: [{url: %q, authorization: {credentials: %s}, queue_config: {batch_
 		t.Errorf("a token that may only write reads: %d %s", status, text)
 	}
 	await(t, "the other node to take the token", time.Minute, func() error {
-		if status, text := ask(two, reader, query+"&partial_response=true"); status != http.StatusOK {
+		if status, text := ask(two, reader, query); status != http.StatusOK {
 			return fmt.Errorf("status %d: %s", status, text)
 		}
 		return nil

@@ -32,6 +32,7 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 	bucket := sha256.Sum256([]byte(n.cfg.Bucket.URL)) // Another cluster has another one.
 	o := ring.Options{
 		Catalog: n.dir.Catalog, Shared: !n.cfg.Catalog.Embedded(), Compacts: n.cfg.Compacts(),
+		Auxiliary: !n.cfg.Roles.Has(config.Ingest) && !n.cfg.Roles.Has(config.Query),
 		About: member.About{
 			Version: version.Version, URL: n.options.ExternalURL, QueryPool: c.QueryPool,
 			StoreFormat: series.LatestFormat, AllowedFormat: n.cfg.Storage.Format(),
@@ -75,7 +76,7 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 		return err
 	}
 	n.connectDiagnostics(o.Self.Name)
-	if c.Replicas > 1 { // Nodes that only share a catalog do not see the same samples.
+	if c.Replicas > 1 {
 		n.parts.peers = n.ring.QueryPeers()
 		n.dir.Catalog.AllowProofs(n.auth.Version)
 		n.auth.UseProofs(n.dir.Catalog)

@@ -138,8 +138,7 @@ func (n *node) wouldExpire(ctx context.Context, t series.Tenant, settings json.R
 	if n.dir.Catalog.Snapshot().HasWaitingCutoffs(t) { // The query below would miss samples that an undo brings back.
 		return true, nil
 	}
-	// A node that only shares the catalog nearly always has unflushed samples, which must not prevent new tenants.
-	set, err := n.store.Select(series.IgnoreNeighbours(ctx), t, series.Query{
+	set, err := n.store.Select(ctx, t, series.Query{
 		MinT: math.MinInt64, MaxT: time.Now().Add(-s.ShortestRetention()).UnixMilli(), NoSamples: true, Unsorted: true, Limit: 1,
 	})
 	if err != nil {

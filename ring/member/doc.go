@@ -3,6 +3,6 @@
 //
 // Each member holds a lease on its name and attaches a description of itself. From these, the members divide the compaction
 // work (names.go), agree on a format version (format.go) and share rate limits (traffic.go). Work that is done once for all
-// of them has a lease of its own (duty.go). Members outside a cluster also report their unflushed samples, and request
-// flushes from each other (neighbours.go).
+// of them has a lease of its own (duty.go). Outside a cluster, one member serves the store (serving.go). It reports
+// its unflushed samples (neighbours.go), and flushes them for a separate compactor (flushrequests.go).
 package member

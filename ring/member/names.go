@@ -76,10 +76,12 @@ type Member struct {
 
 	inCluster bool // This node queries the replicas of its cluster for their unflushed samples.
 	isReplica bool // This node is one of those replicas.
+	auxiliary bool // See Options.Auxiliary.
 
 	asking  sync.Mutex // Held throughout Ask, because a node has at most one pending request.
-	telling sync.Mutex // Guards about, and is held while it is written.
+	telling sync.Mutex // Guards the fields below, and is held while about is written.
 	about   *About     // nil until TellAbout is called.
+	retired bool       // The name has been released, or taken by another process.
 }
 
 // Alone returns the Member of a standalone node, whose catalog is not shared. It owns all partitions and is always the leader.
@@ -99,18 +101,20 @@ type Options struct {
 	Compacts  bool
 	InCluster bool // It queries the replicas of a cluster for their unflushed samples.
 	Replica   bool // It is one of those replicas.
+	Auxiliary bool // It neither accepts writes nor runs queries.
 
 	QueryPool string // See About.QueryPool.
 }
 
 // Join acquires the lease on the node's name. The ID identifies the node's data directory: after a process is killed, a
 // new one on the same directory gets the name immediately, and one on a different directory after 30 seconds. The error
-// wraps catalog.ErrHeld if a node with that name is running elsewhere.
+// wraps catalog.ErrHeld if a node with that name is running elsewhere. Join also fails if this node would serve the store
+// beside another one: see serving.go.
 //
 // If the database is unavailable, Join succeeds and HoldNames acquires the name once it is back. Until then the node
 // owns no partitions and is not the leader.
 func Join(ctx context.Context, c Catalog, o Options) (*Member, error) {
-	m := &Member{catalog: c, name: o.Name, id: o.ID, inCluster: o.InCluster, isReplica: o.Replica, queryPool: o.QueryPool}
+	m := &Member{catalog: c, name: o.Name, id: o.ID, inCluster: o.InCluster, isReplica: o.Replica, auxiliary: o.Auxiliary, queryPool: o.QueryPool}
 	if o.Compacts {
 		m.compactor = compactorPrefix + o.Name
 	}
@@ -123,12 +127,15 @@ func Join(ctx context.Context, c Catalog, o Options) (*Member, error) {
 
 // TakeNames acquires the leases of this node, and publishes its description. It fails if an incompatible node is running.
 func (m *Member) TakeNames(ctx context.Context) error {
-	if err := m.checkPeerVersions(ctx); err != nil {
+	if err := m.checkPeers(ctx); err != nil {
 		return err
 	}
 	names := []string{NamePrefix + m.name, trafficPrefix + m.name}
 	if m.compactor != "" {
 		names = append(names, m.compactor)
+	}
+	if m.servesAlone() {
+		names = append(names, servingLease)
 	}
 	var leases []catalog.Lease
 	for _, lease := range names {
@@ -162,13 +169,21 @@ func (m *Member) acquire(ctx context.Context, name string) (catalog.Lease, error
 		}
 		left, lookErr := m.leftOf(ctx, name)
 		if left > last || lookErr != nil && ctx.Err() == nil {
-			return l, errors.Join(fmt.Errorf("a node named %q is already running with a different data directory (catalog.node must be unique): %w", m.name, err), lookErr)
+			return l, errors.Join(fmt.Errorf("%s: %w", m.conflictOver(name), err), lookErr)
 		}
 		last = left
 		if work.Sleep(ctx, min(left, time.Second)) != nil {
-			return l, fmt.Errorf("wait for another node named %q to stop: %w", m.name, err)
+			return l, fmt.Errorf("wait for another node to stop: %w", err)
 		}
 	}
+}
+
+// conflictOver explains why another running node has one of this node's leases.
+func (m *Member) conflictOver(lease string) string {
+	if lease == servingLease {
+		return "another node already serves this store: " + oneServingNode
+	}
+	return fmt.Sprintf("a node named %q is already running with a different data directory (catalog.node must be unique)", m.name)
 }
 
 // leftOf is the time until a lease expires. It grows when the holder renews it.
@@ -244,8 +259,8 @@ func (m *Member) repairAbout(ctx context.Context, nodes []catalog.Description) {
 }
 
 // HoldNames renews the leases until ctx ends and then releases them. It returns an error if
-// another node has taken the name: this one must not go on. While the database is away
-// nobody can take it.
+// another node has taken one of them. The caller then stops accepting writes, and calls ReleaseNames.
+// While the database is away nobody can take them.
 func (m *Member) HoldNames(ctx context.Context) error {
 	if err := m.awaitNames(ctx); err != nil {
 		return err
@@ -261,13 +276,24 @@ func (m *Member) HoldNames(ctx context.Context) error {
 		for i, l := range m.leases {
 			l, err := m.catalog.Renew(ctx, l, nameTerm)
 			if errors.Is(err, catalog.ErrLost) {
-				return fmt.Errorf("another node has taken over this node's name: %w", err)
+				return m.lose(l, err)
 			}
 			m.leases[i] = l
 			m.show(l)
 		}
 		_ = m.findOthers(ctx) // Who was there is good enough until it works again.
 	}
+}
+
+// lose returns the error for a lease that another node has taken.
+func (m *Member) lose(l catalog.Lease, err error) error {
+	if l.Name == servingLease {
+		return fmt.Errorf("another node has taken over this store: %w", err)
+	}
+	m.telling.Lock()
+	defer m.telling.Unlock()
+	m.retired = true // The description now belongs to the other process.
+	return fmt.Errorf("another node has taken over this node's name: %w", err)
 }
 
 // awaitNames acquires this node's leases if Join could not.
@@ -292,12 +318,16 @@ func (m *Member) awaitNames(ctx context.Context) error {
 	return nil
 }
 
-// ReleaseNames releases the leases. Without an answer they expire.
+// ReleaseNames releases the leases. Without an answer they expire. Later calls do nothing.
 func (m *Member) ReleaseNames(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	m.telling.Lock()
 	defer m.telling.Unlock()
+	if m.retired {
+		return nil
+	}
+	m.retired = true
 	if m.about != nil && m.about.Writable {
 		m.about.Writable = false
 		_ = m.tellLocked(ctx) // If this fails, deletes wait until the node is started or forgotten.

@@ -27,7 +27,7 @@ func catalogAt(t *testing.T, path string) *catalog.Catalog {
 
 func join(t *testing.T, c *catalog.Catalog, name, identity string) *Member {
 	t.Helper()
-	m, err := Join(t.Context(), c, Options{Name: name, ID: identity, Compacts: true})
+	m, err := Join(t.Context(), c, Options{Name: name, ID: identity, Compacts: true, Auxiliary: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -195,7 +195,7 @@ func TestJoinWhileTheDatabaseIsBusy(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, err := Join(t.Context(), c, Options{Name: "a", ID: "1", Compacts: true})
+	m, err := Join(t.Context(), c, Options{Name: "a", ID: "1", Compacts: true, Auxiliary: true})
 	if err := errors.Join(err, busy.Rollback()); err != nil {
 		t.Fatal(err)
 	}

@@ -46,7 +46,7 @@ func (m *Member) peersAmong(nodes []catalog.Description) (peers []Peer) {
 			Name: strings.TrimPrefix(d.Name, NamePrefix), Writes: slices.Contains(about.Roles, "ingest"),
 			Endpoint: cmp.Or(about.Endpoint, about.QueryParts),
 		}
-		if serves := p.Writes || slices.Contains(about.Roles, "query"); serves && p.Name != m.name {
+		if about.serves() && p.Name != m.name {
 			peers = append(peers, p)
 		}
 	}

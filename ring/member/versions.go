@@ -18,12 +18,15 @@ import (
 const previousMajor, previousMinor = 0, 11
 
 // incompatibility returns why this node cannot run beside a node with the given description, or "".
-func incompatibility(other About) string {
+func (m *Member) incompatibility(other About) string {
 	var major, minor int
 	_, err := fmt.Sscanf(other.Version, "%d.%d", &major, &minor)
 	hasVersion := err == nil // A starting node has no description yet.
 	if hasVersion && slices.Compare([]int{major, minor}, []int{previousMajor, previousMinor}) < 0 {
 		return fmt.Sprintf("runs version %s: upgrade it to %d.%d first, or stop all older nodes", other.Version, previousMajor, previousMinor)
+	}
+	if m.servesAlone() && other.serves() {
+		return "already serves this store: " + oneServingNode
 	}
 	return ""
 }
@@ -39,19 +42,19 @@ func (m *Member) incompatibleNodes(ctx context.Context) (found []incompatibleNod
 	for _, d := range nodes {
 		var about About
 		_ = json.Unmarshal([]byte(d.About), &about) // Another version may have other fields.
-		if reason := incompatibility(about); reason != "" && d.Name != NamePrefix+m.name {
+		if reason := m.incompatibility(about); reason != "" && d.Name != NamePrefix+m.name {
 			found = append(found, incompatibleNode{d, reason})
 		}
 	}
 	return found, err
 }
 
-// checkPeerVersions returns an error that names the incompatible nodes, if one of them is running.
+// checkPeers returns an error that names the incompatible nodes, if one of them is running.
 //
 // A lease with an old description does not prove that. A killed process leaves it behind for nameTerm, and an upgraded one
 // holds it for a moment before it describes itself. Both happen when all nodes are upgraded at once. So this waits until
 // such leases have expired or have a new description, and fails only when one is renewed.
-func (m *Member) checkPeerVersions(ctx context.Context) error {
+func (m *Member) checkPeers(ctx context.Context) error {
 	for {
 		nodes, err := m.incompatibleNodes(ctx)
 		if err != nil || len(nodes) == 0 {

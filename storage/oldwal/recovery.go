@@ -51,10 +51,9 @@ type Recovery struct {
 	Standalone bool
 	// More receives a value when the store has moved segments to UnflushedDir.
 	More <-chan struct{}
-	// FlushFrozen is set on an unreplicated node, and FlushAll if it also shares its catalog. See prepare.
-	FlushFrozen, FlushAll func(context.Context) error
-
-	othersFlushed bool // FlushAll has been called since the last successful recovery.
+	// FlushFrozen is set on an unreplicated node. Newer samples can be in its newest superseded segment, which a flush sets
+	// aside. The recovery must not mistake them for gaps.
+	FlushFrozen func(context.Context) error
 }
 
 // Lease is the node's lease with catalog.RecoveryLeasePrefix. Deletes wait while it is held.
@@ -70,7 +69,6 @@ func (r *Recovery) Run(ctx context.Context) error {
 	for {
 		pause := pollInterval
 		if err := r.recoverAll(ctx); err == nil {
-			r.othersFlushed = false
 			tries.Succeeded()
 		} else if ctx.Err() == nil {
 			pause = tries.Failed(err)
@@ -221,28 +219,11 @@ func (r *Recovery) pending(ctx context.Context, dir string) ([]segment, error) {
 	if err := r.Catalog.CatchUp(ctx); err != nil { // Otherwise the recovery could write deleted samples again.
 		return nil, err
 	}
-	if err := r.prepare(ctx); err != nil {
+	if r.FlushFrozen == nil {
+		return segments, nil
+	}
+	if err := r.FlushFrozen(ctx); err != nil {
 		return nil, err
 	}
 	return listSegments(r.Files, dir) // The flush may have added one.
-}
-
-// prepare makes newer samples visible, so that the recovery does not mistake them for gaps. On an unreplicated node, they
-// can be in the newest superseded segment, which a flush sets aside, and in the memory of other nodes. Those nodes are
-// flushed only once, however often the recovery is retried.
-func (r *Recovery) prepare(ctx context.Context) error {
-	if r.FlushFrozen == nil {
-		return nil
-	}
-	if err := r.FlushFrozen(ctx); err != nil {
-		return err
-	}
-	if r.FlushAll == nil || r.othersFlushed {
-		return nil
-	}
-	r.othersFlushed = true
-	if err := r.FlushAll(ctx); err != nil {
-		r.Log.Warn("could not flush the other nodes before recovering an old WAL; its samples may replace their unflushed ones", "err", err)
-	}
-	return nil
 }
