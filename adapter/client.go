@@ -277,7 +277,7 @@ func (t *authorizingTransport) RoundTrip(r *http.Request) (*http.Response, error
 		r.Header.Set("User-Agent", "herringbone/"+version.Version)
 	}
 	res, err := t.next.RoundTrip(r)
-	if errors.As(err, new(x509.UnknownAuthorityError)) {
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 		err = fmt.Errorf("%w (to trust a private CA, use --ca-file)", err)
 	}
 	return res, err

@@ -150,8 +150,7 @@ func (a *API) boundBody(next http.Handler) http.Handler {
 		}
 		if err != nil {
 			code := http.StatusBadRequest
-			var large *http.MaxBytesError
-			if errors.As(err, &large) {
+			if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
 				code, err = http.StatusRequestEntityTooLarge, fmt.Errorf("request body exceeds the limit of %s", human.Bytes(large.Limit))
 			}
 			a.respondError(w, r, code, badData, err)

@@ -108,7 +108,7 @@ func nodeNames(nodes []Node) string {
 
 // statusOf returns the HTTP status with which a node rejected a call, or 0 for any other error.
 func statusOf(err error) int {
-	if refused := (*refusedError)(nil); errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*refusedError](err); ok {
 		return refused.status
 	}
 	return 0

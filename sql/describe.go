@@ -94,7 +94,7 @@ func (q *query) describeOnly() (_ *Answer, err error) {
 	}
 	// The types can depend on the parameters' values, which DuckDB binds only when it runs a statement. So it runs DESCRIBE.
 	columns, err := q.columns(examples)
-	if d := new(duck.Error); errors.As(err, &d) && d.User() && infer {
+	if d, ok := errors.AsType[*duck.Error](err); ok && d.User() && infer {
 		for name := range examples.Named { // An example may be invalid, for example as a unit of time.
 			if _, text := examples.Named[name].(string); text {
 				examples.Named[name] = nil
@@ -132,7 +132,7 @@ func (q *query) columns(params duck.Params) (list []string, err error) {
 	}
 	rows, err := q.session.Query(q.ctx, prefix+text+suffix, params, worker.QueryOptions{MaxBytes: duck.MaxMeta})
 	if err != nil {
-		if d := new(duck.Error); errors.As(err, &d) {
+		if d, ok := errors.AsType[*duck.Error](err); ok {
 			d.Position = max(d.Position-len(prefix), -1)
 		}
 		return nil, err

@@ -377,8 +377,7 @@ func (q *query) ast(text string) ([]byte, error) {
 
 // placed turns the position of an error into one in the text that was sent.
 func (q *query) placed(err error) error {
-	var at *syntax.Error
-	if errors.As(err, &at) && at.Position >= 0 {
+	if at, ok := errors.AsType[*syntax.Error](err); ok && at.Position >= 0 {
 		at.Position += q.command.Offset
 	}
 	return err

@@ -161,7 +161,7 @@ func (q *query) analyze(ran *totals) ([]section, error) {
 func (q *query) texts(prefix string) ([]section, error) {
 	rows, err := q.send(prefix+q.statement.Text, worker.QueryOptions{})
 	if err != nil {
-		if d := new(duck.Error); errors.As(err, &d) && d.Position >= 0 {
+		if d, ok := errors.AsType[*duck.Error](err); ok && d.Position >= 0 {
 			d.Position = max(d.Position-len(prefix), 0) // shown expects a position in the statement.
 		}
 		return nil, q.shown(err)

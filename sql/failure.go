@@ -30,7 +30,7 @@ type Failure struct {
 func Explain(err error) Failure {
 	code, f := classify(err)
 	f.Status = code
-	if s := new(syntax.Error); errors.As(err, &s) {
+	if s, ok := errors.AsType[*syntax.Error](err); ok {
 		f.Message = s.Message
 	}
 	return f

@@ -297,7 +297,7 @@ func (q *query) settleSubquery(p *progress) error {
 		}
 		return q.subqueryHasEnough(p)
 	})
-	if d := new(duck.Error); errors.As(err, &d) && d.User() { // For example, a correlated subquery cannot run on its own.
+	if d, ok := errors.AsType[*duck.Error](err); ok && d.User() { // For example, a correlated subquery cannot run on its own.
 		err = p.table.Show(scan.Step{})
 		p.tried = append(p.tried, "all sources, because the subquery cannot run on its own")
 	}

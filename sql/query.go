@@ -117,8 +117,8 @@ func (q *query) shown(err error) error {
 	if ended := q.cancelled(err); errors.Is(ended, queries.ErrCancelled) || errors.Is(ended, budget.ErrBusy) || errors.As(ended, new(*budget.TooLargeError)) {
 		return ended
 	}
-	var d *duck.Error
-	if !errors.As(err, &d) {
+	d, ok := errors.AsType[*duck.Error](err)
+	if !ok {
 		return err
 	}
 	d.Message = q.scan.Hide(d.Message)

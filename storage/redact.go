@@ -19,8 +19,7 @@ func (e redactedError) Unwrap() error { return e.cause }
 
 func (e redactedError) Error() string {
 	const hint = " (see the server log for details)"
-	var errno syscall.Errno
-	if errors.As(e.cause, &errno) {
+	if errno, ok := errors.AsType[syscall.Errno](e.cause); ok {
 		return errno.Error() + hint
 	}
 	for _, known := range []error{catalog.ErrUnavailable, context.DeadlineExceeded, context.Canceled} {

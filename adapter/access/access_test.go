@@ -200,8 +200,7 @@ func FuzzIdentify(f *testing.F) {
 		r := &http.Request{URL: &url.URL{}, Header: http.Header{"Authorization": {authorization}, http.CanonicalHeaderKey(TenantHeader): {tenant}}}
 		i, err := g.identify(r, Requirement{})
 		if err != nil {
-			var own *httpError
-			if !errors.As(err, &own) || own.status < 400 || own.status > 403 {
+			if own, ok := errors.AsType[*httpError](err); !ok || own.status < 400 || own.status > 403 {
 				t.Fatalf("%q for %q: %v", authorization, tenant, err)
 			}
 			return

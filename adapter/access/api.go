@@ -88,7 +88,7 @@ func decodeBody(r *http.Request, to any) error {
 	d := json.NewDecoder(r.Body)
 	d.DisallowUnknownFields()
 	if err := d.Decode(to); err != nil {
-		if wrong := new(json.UnmarshalTypeError); errors.As(err, &wrong) { // Its message contains Go types.
+		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // Its message contains Go types.
 			err = fmt.Errorf("unexpected %s for %s", wrong.Value, cmp.Or(wrong.Field, "the body"))
 		}
 		return httpErrorf(http.StatusBadRequest, "the request body must be a valid JSON object: %v", err)
@@ -404,8 +404,8 @@ func (a *API) DeleteTenant() http.Handler {
 }
 
 func notFound(err error) bool {
-	var own *httpError
-	return errors.As(err, &own) && own.status == http.StatusNotFound
+	own, ok := errors.AsType[*httpError](err)
+	return ok && own.status == http.StatusNotFound
 }
 
 // erase deletes a tenant, and returns the ID of the delete request.

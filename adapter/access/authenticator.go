@@ -614,7 +614,7 @@ func (g *Authenticator) admit(r *http.Request, need Requirement) (_ *http.Reques
 }
 
 func (g *Authenticator) reject(w http.ResponseWriter, r *http.Request, need Requirement, err error) {
-	if own := new(httpError); errors.As(err, &own) {
+	if own, ok := errors.AsType[*httpError](err); ok {
 		if g.Mode() == ByToken && own.status == http.StatusUnauthorized {
 			w.Header().Set("WWW-Authenticate", `Bearer realm="herringbone"`) // Not Basic: browsers would ask before the page can.
 		}

@@ -36,8 +36,8 @@ func (g *Authenticator) identifyWithCurrentFiles(r *http.Request, need Requireme
 }
 
 func unauthorized(err error) bool {
-	var own *httpError
-	return errors.As(err, &own) && own.status == http.StatusUnauthorized
+	own, ok := errors.AsType[*httpError](err)
+	return ok && own.status == http.StatusUnauthorized
 }
 
 // checkDeclared returns an error if a token's value has been removed, its declaration has changed, or its tenant is deleted.

@@ -140,7 +140,7 @@ func accessLost(ctx context.Context) error {
 		return nil
 	}
 	reason := context.Cause(ctx)
-	if errors.As(reason, new(*httpError)) {
+	if _, ok := errors.AsType[*httpError](reason); ok {
 		return reason
 	}
 	return nil

@@ -271,7 +271,7 @@ func (s *Issuers) verify(ctx context.Context, text string, need Requirement) (*u
 	}
 	from := entries[signer]
 	token, err := from.provider.Verify(ctx, unverified, from.Audiences)
-	if expired := new(oidc.ExpiredError); errors.As(err, &expired) {
+	if expired, ok := errors.AsType[*oidc.ExpiredError](err); ok {
 		if need.Right == Write {
 			s.expiredWrites.Inc()
 			s.retryableWrites.WithLabelValues(reasonExpired).Inc()

@@ -124,7 +124,7 @@ var tabBefore = regexp.MustCompile(`^ *\t\s*[^\s#]`)
 // indentedByTab names the first line that a tab indents, if err is of the form of the text: the YAML
 // library speaks of a token, and often of another line.
 func indentedByTab(text []byte, err error) error {
-	if errors.As(err, new(*yaml.TypeError)) {
+	if _, ok := errors.AsType[*yaml.TypeError](err); ok {
 		return nil
 	}
 	for i, line := range bytes.Split(text, []byte("\n")) {

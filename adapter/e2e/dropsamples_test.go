@@ -77,8 +77,7 @@ func TestImportAndDeleteAfterADrop(t *testing.T) {
 	_, httpErr := n.do(http.MethodPost, "/api/v1/admin/tsdb/delete_series?match[]=raw&match[]=a&start=2024-03-04T00:59:00Z&end=2024-03-04T01:01:00Z", "", nil)
 	_, sqlErr := n.sql(statement)
 	for _, err := range []error{httpErr, sqlErr} {
-		var response *answerError
-		if !errors.As(err, &response) || response.status != http.StatusBadRequest || !strings.Contains(string(response.body), advice) {
+		if response, ok := errors.AsType[*answerError](err); !ok || response.status != http.StatusBadRequest || !strings.Contains(string(response.body), advice) {
 			t.Errorf("got %v, want 400 with the range %s", err, advice)
 		}
 	}

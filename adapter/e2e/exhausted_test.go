@@ -92,8 +92,8 @@ func (w *worn) ask() (refused error) {
 }
 
 func timedOut(err error) bool {
-	var a *answerError
-	return errors.As(err, &a) && a.status == http.StatusGatewayTimeout
+	a, ok := errors.AsType[*answerError](err)
+	return ok && a.status == http.StatusGatewayTimeout
 }
 
 // recovers wants that everything works again, soon and without a restart.

@@ -112,8 +112,7 @@ func (c *controlPlane) create(path, object string) {
 func (c *controlPlane) request(method, path, contentType, body string) []byte {
 	c.t.Helper()
 	text, err := c.do(method, path, contentType, []byte(body))
-	var response *answerError
-	if errors.As(err, &response) && response.status == http.StatusNotFound {
+	if response, ok := errors.AsType[*answerError](err); ok && response.status == http.StatusNotFound {
 		return nil
 	}
 	if err != nil {

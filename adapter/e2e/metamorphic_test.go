@@ -377,8 +377,7 @@ func (h *history) expire() {
 func patient[T any](ask func() (T, error)) (T, error) {
 	for deadline := time.Now().Add(3 * time.Minute); ; {
 		found, err := ask()
-		var a *answerError
-		if !errors.As(err, &a) || !timeoutResponse.Match(a.body) || time.Now().After(deadline) {
+		if a, ok := errors.AsType[*answerError](err); !ok || !timeoutResponse.Match(a.body) || time.Now().After(deadline) {
 			return found, err
 		}
 		fmt.Println("repeating a query that timed out:", err)

@@ -71,8 +71,8 @@ func (s *server) acceptingPartial() *server {
 
 // failsBecauseOf reports whether err is the 503 that names a neighbour with unflushed samples, and the remedies.
 func failsBecauseOf(err error, name string) bool {
-	var response *answerError
-	if !errors.As(err, &response) || response.status != http.StatusServiceUnavailable {
+	response, ok := errors.AsType[*answerError](err)
+	if !ok || response.status != http.StatusServiceUnavailable {
 		return false
 	}
 	lacks := func(text string) bool { return !strings.Contains(string(response.body), text) }

@@ -294,7 +294,7 @@ func restartReplica(n *runningNode) {
 
 // isUnavailable reports whether err is a response with status 503 that names one of the causes.
 func isUnavailable(err error, causes ...string) bool {
-	var response *answerError
-	return errors.As(err, &response) && response.status == http.StatusServiceUnavailable &&
+	response, ok := errors.AsType[*answerError](err)
+	return ok && response.status == http.StatusServiceUnavailable &&
 		slices.ContainsFunc(causes, func(cause string) bool { return strings.Contains(string(response.body), cause) })
 }

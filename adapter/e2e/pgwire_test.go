@@ -105,7 +105,7 @@ func wantRows(t *testing.T, c *pgx.Conn, want, text string, args ...any) {
 
 func wantState(t *testing.T, err error, want string) {
 	t.Helper()
-	if e := new(pgconn.PgError); !errors.As(err, &e) || e.Code != want {
+	if e, ok := errors.AsType[*pgconn.PgError](err); !ok || e.Code != want {
 		t.Errorf("got %v, want SQLSTATE %s", err, want)
 	}
 }
@@ -248,11 +248,11 @@ func pgErrors(t *testing.T, n *clientNode) {
 		}
 	}
 	_, err := c.Exec(t.Context(), "SELECT 'é'; SELECT nothing FROM public.cpu")
-	if e := new(pgconn.PgError); !errors.As(err, &e) || e.Position != 20 {
+	if e, ok := errors.AsType[*pgconn.PgError](err); !ok || e.Position != 20 {
 		t.Errorf("got %#v, want position 20", err)
 	}
 	_, err = c.Exec(t.Context(), "SELECT 'é',  count(*) FROM public.cpu WHERE nothing")
-	if e := new(pgconn.PgError); !errors.As(err, &e) || e.Position != 45 {
+	if e, ok := errors.AsType[*pgconn.PgError](err); !ok || e.Position != 45 {
 		t.Errorf("got %#v, want position 45 in a statement that is translated", err)
 	}
 	wantRows(t, c, "16", "SELECT count(*) FROM cpu")

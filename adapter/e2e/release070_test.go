@@ -63,8 +63,7 @@ func (s store070) checkBlockedQueries(t *testing.T) {
 	wantBlocked := func(client *server, path, reason string) {
 		t.Helper()
 		_, err := client.get(path)
-		var rejected *answerError
-		if !errors.As(err, &rejected) || rejected.status != http.StatusUnprocessableEntity || !strings.Contains(string(rejected.body), reason) {
+		if rejected, ok := errors.AsType[*answerError](err); !ok || rejected.status != http.StatusUnprocessableEntity || !strings.Contains(string(rejected.body), reason) {
 			t.Errorf("%s: error %v, want status 422 with %q", path, err, reason)
 		}
 	}

@@ -118,8 +118,7 @@ func wantRefusals(t *testing.T, n *runningNode, role string, paths ...string) {
 	t.Helper()
 	for _, path := range paths {
 		_, err := n.get(path)
-		var answer *answerError
-		if !errors.As(err, &answer) || answer.status != http.StatusServiceUnavailable || !strings.Contains(string(answer.body), fmt.Sprintf("does not have the %s role", role)) {
+		if answer, ok := errors.AsType[*answerError](err); !ok || answer.status != http.StatusServiceUnavailable || !strings.Contains(string(answer.body), fmt.Sprintf("does not have the %s role", role)) {
 			t.Errorf("%s without the role %s: %v", path, role, err)
 		}
 	}

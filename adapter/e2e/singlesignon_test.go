@@ -99,8 +99,7 @@ func TestSingleSignOn(t *testing.T) {
 func wantResult(t *testing.T, what string, err error, want int) {
 	t.Helper()
 	got := http.StatusOK
-	var failure *answerError
-	if errors.As(err, &failure) {
+	if failure, ok := errors.AsType[*answerError](err); ok {
 		got = failure.status
 	} else if err != nil {
 		t.Fatalf("%s: %v", what, err)

@@ -15,7 +15,7 @@ import (
 // wantStatus returns an error unless a request without a body gets the status. 200 stands for any success.
 func wantStatus(s *server, method, path string, want int) error {
 	_, err := s.do(method, path, "", nil)
-	if rejected := new(answerError); err == nil && want == http.StatusOK || errors.As(err, &rejected) && rejected.status == want {
+	if rejected, ok := errors.AsType[*answerError](err); err == nil && want == http.StatusOK || ok && rejected.status == want {
 		return nil
 	}
 	return errors.Join(fmt.Errorf("%s %s: want status %d", method, path, want), err)

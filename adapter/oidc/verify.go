@@ -43,7 +43,7 @@ type Unverified struct {
 // Parse parses a signed JSON Web Token. Its errors do not quote the token.
 func Parse(text string) (*Unverified, error) {
 	jws, err := jose.ParseSignedCompact(text, algorithms)
-	if unexpected := new(jose.ErrUnexpectedSignatureAlgorithm); errors.As(err, &unexpected) {
+	if unexpected, ok := errors.AsType[*jose.ErrUnexpectedSignatureAlgorithm](err); ok {
 		return nil, fmt.Errorf("its signature algorithm %.20q is not accepted", string(unexpected.Got))
 	}
 	var claims struct {

@@ -456,8 +456,7 @@ func endless(resp *http.Response) bool {
 
 // plainError drops the method and URL that the HTTP client puts in front.
 func plainError(err error) error {
-	var u *url.Error
-	if errors.As(err, &u) {
+	if u, ok := errors.AsType[*url.Error](err); ok {
 		return u.Err
 	}
 	return err

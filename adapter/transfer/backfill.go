@@ -66,7 +66,7 @@ func (b *Backfill) Run(ctx context.Context) (BackfillProgress, error) {
 	for steps := rules.MaxBackfillSteps; p.Rule < len(b.Rules); {
 		rule := b.Rules[p.Rule]
 		res, err := b.request(ctx, rule, p, steps)
-		if response := new(responseError); errors.As(err, &response) && response.status == http.StatusUnprocessableEntity && steps > 1 {
+		if response, ok := errors.AsType[*responseError](err); ok && response.status == http.StatusUnprocessableEntity && steps > 1 {
 			steps /= 2 // The query may have exceeded a limit.
 			continue
 		}

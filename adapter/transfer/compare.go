@@ -144,8 +144,8 @@ func (c *comparison) compare(ctx context.Context, n *Node, source storage.Series
 // rejectedRead reports whether the node rejected a read because of what it selects, such as downsampled data or more than a
 // query limit allows. A retry would fail too, but other reads can succeed.
 func rejectedRead(err error) (reason string, rejected bool) {
-	var response *responseError
-	if !errors.As(err, &response) {
+	response, ok := errors.AsType[*responseError](err)
+	if !ok {
 		return "", false
 	}
 	if response.status != http.StatusUnprocessableEntity && response.status != http.StatusBadRequest {

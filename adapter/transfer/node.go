@@ -94,10 +94,10 @@ func Temporary(err error) bool {
 	if misconfigured(err) {
 		return false
 	}
-	if response := new(responseError); errors.As(err, &response) {
+	if response, ok := errors.AsType[*responseError](err); ok {
 		return response.temporary()
 	}
-	if request := new(url.Error); errors.As(err, &request) && errors.Is(request, io.EOF) {
+	if request, ok := errors.AsType[*url.Error](err); ok && errors.Is(request, io.EOF) {
 		return true // The server closed the connection.
 	}
 	return errors.As(err, new(*net.OpError)) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) ||
@@ -106,13 +106,13 @@ func Temporary(err error) bool {
 
 // misconfigured reports whether a request failed because of the URL, the tenant or the TLS settings.
 func misconfigured(err error) bool {
-	if response := new(responseError); errors.As(err, &response) { // A node returns 503 for this, so that agents keep their samples.
+	if response, ok := errors.AsType[*responseError](err); ok { // A node returns 503 for this, so that agents keep their samples.
 		return response.header.Get(status.MisconfiguredHeader) == "true" || response.text == "Client sent an HTTP request to an HTTPS server."
 	}
-	if alert := new(net.OpError); errors.As(err, &alert) && alert.Op == "remote error" { // The server sent a TLS alert.
+	if alert, ok := errors.AsType[*net.OpError](err); ok && alert.Op == "remote error" { // The server sent a TLS alert.
 		return alert.Err.Error() != "tls: internal error"
 	}
-	if request := new(url.Error); errors.As(err, &request) && errors.Is(request, series.ErrInvalid) { // A rejected redirect.
+	if request, ok := errors.AsType[*url.Error](err); ok && errors.Is(request, series.ErrInvalid) { // A rejected redirect.
 		return true
 	}
 	return errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(tls.RecordHeaderError)) || errors.Is(err, http.ErrSchemeMismatch)
@@ -144,11 +144,11 @@ func (n *Node) send(ctx context.Context, r request) (*http.Response, error) {
 	pause, since := 100*time.Millisecond, time.Now()
 	for {
 		answer, err := n.sendOnce(ctx, r)
-		var refused *responseError
-		if errors.As(err, &refused) && refused.importsPaused() {
+		refused, ok := errors.AsType[*responseError](err)
+		if ok && refused.importsPaused() {
 			since = time.Now()
 		}
-		if err == nil || ctx.Err() != nil || errors.As(err, &refused) && !refused.temporary() || misconfigured(err) || time.Since(since) > n.retryTimeout {
+		if err == nil || ctx.Err() != nil || ok && !refused.temporary() || misconfigured(err) || time.Since(since) > n.retryTimeout {
 			return answer, err
 		}
 		if n.OnRetry != nil && pause > time.Second {

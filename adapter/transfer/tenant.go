@@ -22,7 +22,7 @@ func (n *Node) PreferTenant(ctx context.Context, tenant string, own http.Header)
 		AnyTenant bool
 	}
 	response, err := n.send(ctx, request{method: http.MethodPost, path: identityPath})
-	if refused := new(responseError); err != nil && (!errors.As(err, &refused) || refused.temporary()) {
+	if refused, ok := errors.AsType[*responseError](err); err != nil && (!ok || refused.temporary()) {
 		return false, err
 	}
 	// If the node reports no identity, the header is set: the writes then fail rather than reach another tenant.

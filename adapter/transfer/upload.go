@@ -35,8 +35,8 @@ func (n *Node) UploadFile(ctx context.Context, path string, query url.Values, fr
 		// A node rejects a paused import without reading it, and closes the connection. If the body were already being
 		// sent, the client could see that as a network error instead of the response.
 		written, err := n.upload(ctx, path, query, http.Header{"Expect": {"100-continue"}}, fromStart())
-		var refused *responseError
-		if !errors.As(err, &refused) || !refused.importsPaused() {
+		refused, ok := errors.AsType[*responseError](err)
+		if !ok || !refused.importsPaused() {
 			return written, err
 		}
 		if refused.text != reason {

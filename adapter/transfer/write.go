@@ -172,8 +172,8 @@ func (w *Writer) post(ctx context.Context, m *message, kinds ...string) (int64, 
 		header[remote.OverlapHeader] = w.overlap
 	}
 	answer, err := w.Node.send(ctx, request{method: http.MethodPost, path: "api/v1/write", body: m.body(), header: header})
-	var refused *responseError
-	if err != nil && (!errors.As(err, &refused) || refused.status != http.StatusBadRequest) {
+	refused, ok := errors.AsType[*responseError](err)
+	if err != nil && (!ok || refused.status != http.StatusBadRequest) {
 		return 0, err
 	}
 	if refused == nil {

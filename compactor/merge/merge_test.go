@@ -429,7 +429,7 @@ func TestADamagedInputIsNamed(t *testing.T) {
 	}
 	r.x.opts.Bucket = &flipped{r.Bucket, files[2].Name, -1}
 	_, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), r.job(plan.Merge, manifest.Samples, 2, day(compacttest.Day), files...))
-	if damage := new(DamagedError); !errors.As(err, &damage) || damage.File.ID != files[2].ID {
+	if damage, ok := errors.AsType[*DamagedError](err); !ok || damage.File.ID != files[2].ID {
 		t.Errorf("a missing input: error is %v", err)
 	}
 }

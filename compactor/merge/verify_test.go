@@ -83,7 +83,7 @@ func TestOutputsAreReadAgain(t *testing.T) {
 		prefix := fmt.Sprintf("%s/samples/%s/zone=eu/L2-", compacttest.Tenant, "2024-10-04")
 		r.x.opts.Bucket = &flipped{r.Bucket, prefix, rng.Int64N(math.MaxInt64)}
 		_, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), r.job(plan.Merge, manifest.Samples, 2, day(compacttest.Day), files...))
-		if bad := new(verifyError); !errors.As(err, &bad) {
+		if _, ok := errors.AsType[*verifyError](err); !ok {
 			t.Fatalf("error is %v", err)
 		}
 		checkNothingHappened(t, r, want, 3)

@@ -100,7 +100,7 @@ func TestFaults(t *testing.T) {
 				t.Errorf("%d cores, cancelled at series %d: %v", cores, n, err)
 			}
 			_, err = run(t.Context(), t, &faulty{m, n, func() error { panic("panic") }}, "sum(rate(x[5m]))", cores)
-			if left := (*FallbackError)(nil); !errors.As(err, &left) || !strings.HasPrefix(left.Why, "panic: panic") {
+			if left, ok := errors.AsType[*FallbackError](err); !ok || !strings.HasPrefix(left.Why, "panic: panic") {
 				t.Errorf("%d cores, panic at series %d: %v", cores, n, err)
 			}
 		}

@@ -338,7 +338,7 @@ func TestEnginesAgreeOnApproximateResults(t *testing.T) {
 			for range tier.Size(20, 100, 300) {
 				a := randomQuestion(rng)
 				want, got := a.query(t, t.Context(), narrowing{prometheus}, q), a.query(t, t.Context(), columnar, q)
-				if dropped := new(queryable.SamplesDroppedError); errors.As(want.Err, &dropped) {
+				if dropped, ok := errors.AsType[*queryable.SamplesDroppedError](want.Err); ok {
 					if !mayNeedDetail.MatchString(a.expr) || !errors.As(got.Err, &dropped) {
 						t.Fatalf("%+v: %v, and %v from the columnar engine", a, want.Err, got.Err)
 					}

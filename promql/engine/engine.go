@@ -394,8 +394,7 @@ func (q *query) columnar(ctx context.Context, running int, p *plan) (*prom.Resul
 	memory := budget.ReservationOf(ctx)
 	held, again := memory.Held(), limits.QueryOf(ctx).Checkpoint()
 	answer, err := q.runColumnar(ctx, c, p)
-	var left *columnar.FallbackError
-	if errors.As(err, &left) {
+	if left, ok := errors.AsType[*columnar.FallbackError](err); ok {
 		memory.Settle(held)
 		again()
 		return nil, left

@@ -145,7 +145,7 @@ func (q *query) runOrSplit(ctx context.Context, c columnar.Query) (columnar.Answ
 
 	q.engine.Metrics.split.Inc()
 	answer, err = q.split(ctx, c, peers[:min(int64(len(peers)), 2*expensive.samples/s.minSamples-1)])
-	if !errors.As(err, new(*undoError)) {
+	if _, ok := errors.AsType[*undoError](err); !ok {
 		return answer, err
 	}
 	restart()

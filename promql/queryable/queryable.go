@@ -245,8 +245,8 @@ func SourceError(err error) error {
 }
 
 func isEngineError(err error) bool {
-	var samples prom.ErrTooManySamples
-	return errors.As(err, &samples)
+	_, ok := errors.AsType[prom.ErrTooManySamples](err)
+	return ok
 }
 
 // StatusKey is the context key of an *atomic.Int32. It gets the HTTP status of an error of reading

@@ -66,8 +66,8 @@ func (a *Account) WriteExtract(file io.Writer, p []byte, required bool) (int, er
 // ExplainFullDisk says why a restricted statement needs disk space. The statement is at fault only if it is large and had the
 // disk to itself. Otherwise a retry may succeed. It returns other errors unchanged.
 func (a *Account) ExplainFullDisk(err error) (tooLarge bool, explained error) {
-	var full *diskFullError
-	if !errors.As(err, &full) {
+	full, ok := errors.AsType[*diskFullError](err)
+	if !ok {
 		return false, err
 	}
 	a.disk.mu.Lock()

@@ -93,8 +93,8 @@ func (a *Account) checkDownloadsLocked() error {
 	all, downloads := a.pinnedBytes()
 	usage := cache.Usage()
 	err := d.makeRoomLocked(0, diskUse{small: downloads <= smallBytes && !usage.Overflows})
-	var full *diskFullError
-	if !errors.As(err, &full) {
+	full, ok := errors.AsType[*diskFullError](err)
+	if !ok {
 		return err
 	}
 	if full.lacking <= a.heldByOthersLocked() {

@@ -157,8 +157,7 @@ func (c *child) answer(r request) error {
 		return err
 	}
 	fail := &Error{Class: other, Message: err.Error(), Position: -1}
-	var known *Error
-	if errors.As(err, &known) {
+	if known, ok := errors.AsType[*Error](err); ok {
 		*fail = *known
 	}
 	if fail.Class == OutOfMemory {

@@ -414,8 +414,7 @@ func (e *Error) ExceedsMemory() bool { return e.Class == OutOfMemory }
 
 // ClassOf returns the class of err's *Error, or "" if it wraps none.
 func ClassOf(err error) Class {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Class
 	}
 	return ""

@@ -151,10 +151,10 @@ func readFields(w http.ResponseWriter, r *http.Request) (f fields, err error) {
 
 // invalid makes err the client's fault, but keeps that a body was too large.
 func invalid(doing string, err error) error {
-	if errors.As(err, new(*http.MaxBytesError)) {
+	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return fmt.Errorf("%s: %w", doing, err)
 	}
-	if wrong := new(json.UnmarshalTypeError); errors.As(err, &wrong) { // Its own message names Go types.
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // Its own message names Go types.
 		if wrong.Field == "" {
 			return series.Errorf(series.ErrInvalid, "%s: expected an object, got %s", doing, wrong.Value)
 		}

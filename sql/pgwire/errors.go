@@ -75,7 +75,7 @@ var (
 
 // classify gives an error its SQLSTATE.
 func classify(err error) *pgError {
-	if own := new(pgError); errors.As(err, &own) {
+	if own, ok := errors.AsType[*pgError](err); ok {
 		return own
 	}
 	f := sql.Explain(err)

@@ -128,8 +128,8 @@ func (r *Table) mayLackSamples() bool {
 // Remaining returns the part of a step that can still be enough, after Table.Show has failed with err because the step reaches
 // dropped samples. If that part is not enough either, the statement fails with err.
 func (p *Steps) Remaining(step Step, err error) (Step, bool) {
-	var incomplete *IncompleteError
-	if !errors.As(err, &incomplete) || p.table.table.Resolution > 0 {
+	incomplete, ok := errors.AsType[*IncompleteError](err)
+	if !ok || p.table.table.Resolution > 0 {
 		return Step{}, false
 	}
 	switch {

@@ -144,7 +144,7 @@ func (ts *Schema) aggregates(name string) (t plan.Table, ok bool, err error) {
 		return t, false, nil
 	}
 	metric, err := ts.metric(name[:at])
-	if errors.As(err, new(*syntax.Error)) {
+	if _, ok := errors.AsType[*syntax.Error](err); ok {
 		return t, false, nil
 	}
 	return plan.AggregateTable(metric, resolution), err == nil, err

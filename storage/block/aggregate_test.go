@@ -370,7 +370,7 @@ func TestEveryFlippedByteOfAggregatesIsHarmlessOrFound(t *testing.T) {
 		got, err := readAllAggregates(b, f.meta)
 		if err != nil {
 			found++
-			if !errors.As(err, new(*corruptError)) {
+			if _, ok := errors.AsType[*corruptError](err); !ok {
 				t.Fatalf("byte %d: error is no CorruptError: %v", i, err)
 			}
 			continue

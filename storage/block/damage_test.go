@@ -69,7 +69,7 @@ func TestEveryFlippedByteIsHarmlessOrFound(t *testing.T) {
 			got, err := readAll(b, f.meta, nil)
 			if err != nil {
 				found++
-				if c := new(corruptError); !errors.As(err, &c) || !errors.Is(err, series.ErrCorrupt) || c.File != "test.parquet" {
+				if c, ok := errors.AsType[*corruptError](err); !ok || !errors.Is(err, series.ErrCorrupt) || c.File != "test.parquet" {
 					t.Fatalf("byte %d of %d ^ %02x: error is no CorruptError with a file: %v", i, len(b), mask, err)
 				}
 				continue
@@ -92,7 +92,7 @@ func TestTruncatedFileIsCorrupt(t *testing.T) {
 	for n := range f.bytes {
 		// As recorded in the catalog, but the object is shorter.
 		_, err := Open(bytes.NewReader(f.bytes[:n]), f.meta.Size, "test.parquet", f.meta.Tail, f.meta.TailCRC)
-		if !errors.As(err, new(*corruptError)) {
+		if _, ok := errors.AsType[*corruptError](err); !ok {
 			t.Fatalf("cut to %d of %d bytes: %v", n, len(f.bytes), err)
 		}
 		if _, err := readAll(f.bytes[:n], f.meta, nil); !errors.As(err, new(*corruptError)) {

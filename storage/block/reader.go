@@ -173,7 +173,7 @@ func (f *File) readFooter() (*format.FileMetaData, error) {
 }
 
 func (f *File) footerFault(err error) error {
-	if errors.As(err, new(*corruptError)) {
+	if _, ok := errors.AsType[*corruptError](err); ok {
 		return err
 	}
 	return encoding.Corrupt(f.file.Name, f.tail.offset, fmt.Sprintf("footer: %v", err))

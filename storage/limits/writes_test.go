@@ -44,8 +44,7 @@ func batch(n int) *series.Batch {
 // refused fails if err is not that of a limit which names it, the tenant and the value.
 func refused(t *testing.T, err error, after time.Duration, parts ...string) {
 	t.Helper()
-	var limit *Error
-	if !errors.As(err, &limit) || !errors.Is(err, series.ErrLimit) || limit.After != after {
+	if limit, ok := errors.AsType[*Error](err); !ok || !errors.Is(err, series.ErrLimit) || limit.After != after {
 		t.Fatalf("%v, want a limit for %v", err, after)
 	}
 	for _, part := range parts {

@@ -111,7 +111,7 @@ func (s *periodSet) storedRowsMatchCoarser(ctx context.Context, f *foundAggregat
 		return false, nil
 	}
 	err := s.readRows(ctx, f)
-	if errors.As(err, new(*CoarserError)) {
+	if _, ok := errors.AsType[*CoarserError](err); ok {
 		return false, nil
 	}
 	return s.rows.Len() == s.finer.Len(), err

@@ -318,8 +318,7 @@ func classifyGCS(a *http.Response) error {
 
 // classifyToken does so for the server that gives out access tokens.
 func classifyToken(err error) error {
-	var r *oauth2.RetrieveError
-	if errors.As(err, &r) && r.Response.StatusCode/100 == 4 && r.Response.StatusCode != http.StatusTooManyRequests {
+	if r, ok := errors.AsType[*oauth2.RetrieveError](err); ok && r.Response.StatusCode/100 == 4 && r.Response.StatusCode != http.StatusTooManyRequests {
 		return fmt.Errorf("%w: %w", ErrDenied, err)
 	}
 	return fmt.Errorf("get access token: %w", err)

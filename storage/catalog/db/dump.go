@@ -40,7 +40,7 @@ func DecodeLine(lines *json.Decoder, to any) error {
 	if errors.Is(err, io.EOF) {
 		err = errTruncatedDump
 	}
-	if syntax := (*json.SyntaxError)(nil); errors.As(err, &syntax) || errors.Is(err, errTruncatedDump) || errors.Is(err, io.ErrUnexpectedEOF) {
+	if _, ok := errors.AsType[*json.SyntaxError](err); ok || errors.Is(err, errTruncatedDump) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return series.Errorf(series.ErrCorrupt, "dump is corrupt: %w", err)
 	}
 	return err

@@ -184,14 +184,14 @@ func IsAboutContent(err error) bool {
 
 // isStandby: the session cannot write, as those of a standby.
 func isStandby(err error) bool {
-	var failure *pgconn.PgError
-	return errors.As(err, &failure) && failure.Code == "25006"
+	failure, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && failure.Code == "25006"
 }
 
 // IsMissingTable reports whether err means that a table does not exist in PostgreSQL.
 func IsMissingTable(err error) bool {
-	var failure *pgconn.PgError
-	return errors.As(err, &failure) && failure.Code == "42P01"
+	failure, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && failure.Code == "42P01"
 }
 
 // connectionLost reports whether a connection has failed or could not be opened, unless the caller cancelled it.

@@ -53,7 +53,7 @@ func (j *Journal) Reject(ctx context.Context, err error) error {
 			class = narrower
 		}
 	}
-	if stale := (staleError{}); errors.As(err, &stale) {
+	if stale, ok := errors.AsType[staleError](err); ok {
 		if err := j.markStale(ctx, stale); err != nil {
 			text += fmt.Sprintf(" (marking the catalog for other nodes failed: %v)", err)
 		}
