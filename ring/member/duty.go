@@ -3,7 +3,6 @@ package member
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -115,17 +114,6 @@ func (d *Duty) Kept() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return time.Now().Before(d.expires)
-}
-
-// HeldByOther reports whether another node has the duty, without competing for it.
-func (d *Duty) HeldByOther() bool {
-	if d.catalog == nil {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), dutyTimeout)
-	defer cancel()
-	held, _ := d.catalog.Leases(ctx, d.name) // Without the catalog, no lease can be acquired or renewed.
-	return slices.ContainsFunc(held, func(l catalog.Lease) bool { return l.Name == d.name && l.Holder != d.holder })
 }
 
 func (d *Duty) renew() {
