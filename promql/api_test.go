@@ -577,6 +577,7 @@ func TestEstimates(t *testing.T) {
 		"selector":             `/api/v1/query_range?query={__name__=~".%2B"}` + hours,
 		"function":             `/api/v1/query_range?query=abs({__name__=~".%2B"})` + hours,
 		"functions":            `/api/v1/query_range?query=abs(ceil(abs({__name__=~".%2B"})))` + hours,
+		"copying function":     `/api/v1/query_range?query=clamp_min(abs({__name__=~".%2B"}),0)` + hours,
 		"of range vectors":     `/api/v1/query_range?query=rate({__name__=~".%2B"}[5m])` + hours,
 		"aggregation":          `/api/v1/query_range?query=sum(rate({__name__=~".%2B"}[5m]))` + hours,
 		"aggregation by label": `/api/v1/query_range?query=sum%20by(instance)(rate({__name__=~".%2B"}[5m]))` + hours,

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"slices"
 	"unsafe"
 
 	prom "github.com/prometheus/prometheus/promql"
@@ -68,7 +69,7 @@ func kept(path []parser.Node) bool {
 			}
 			return false // What is around it has few series.
 		case *parser.Call:
-			if below != parser.ValueTypeMatrix {
+			if below != parser.ValueTypeMatrix && !slices.Contains(inPlaceFunctions, n.Func.Name) {
 				return true
 			}
 			below = parser.ValueTypeVector
@@ -77,6 +78,12 @@ func kept(path []parser.Node) bool {
 		}
 	}
 	return false
+}
+
+// inPlaceFunctions are those for which Prometheus' engine overwrites the matrix of their argument.
+var inPlaceFunctions = []string{
+	"abs", "ceil", "floor", "sgn", "exp", "sqrt", "ln", "log2", "log10", "deg", "rad",
+	"sin", "cos", "tan", "asin", "acos", "atan", "sinh", "cosh", "tanh", "asinh", "acosh", "atanh",
 }
 
 func few(a *parser.AggregateExpr) bool {
