@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -55,13 +56,18 @@ func TestBalancerRepeats(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
 	first, second, _ := strings.Cut(balancerConfig(t), "\nfrontend ")
-	text := first + "\nfrontend " + regexp.MustCompile(`timeout server \S+`).ReplaceAllString(second, "timeout server 300ms")
-	var asked atomic.Int64
+	// Only the requests that never end get a short timeout, which any other could exceed on a busy machine.
+	const shorten = "\n    http-request set-timeout server 300ms if { urlp(query) -m str long }"
+	text := first + "\nfrontend " + strings.ReplaceAll(second, "\n    retries ", shorten+"\n    retries ")
+	var mu sync.Mutex
+	asked, want := map[string]int{}, map[string]int{}
 	balancer, state := balancedMocks(t, text, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/-/ready" {
 			return
 		}
-		asked.Add(1)
+		mu.Lock()
+		asked[r.URL.RequestURI()]++
+		mu.Unlock()
 		switch r.FormValue("query") {
 		case "refused":
 			w.WriteHeader(http.StatusServiceUnavailable)
@@ -74,7 +80,7 @@ func TestBalancerRepeats(t *testing.T) {
 	sendsTo(t, state, 3, 3)
 	for _, c := range []struct {
 		path, query string
-		nodes       int64
+		nodes       int
 	}{
 		{"/api/v1/sql", "refused", 1},
 		{"/api/v1/sql", "long", 1},
@@ -88,19 +94,26 @@ func TestBalancerRepeats(t *testing.T) {
 		{"/api/v1/write", "long", 4},
 		{"/api/v1/write", "deadly", 4},
 	} {
-		asked.Store(0)
+		target := c.path + "?query=" + c.query
+		want[target] = c.nodes
 		// By POST, which Go's client itself does not repeat.
-		resp, err := balancer.client.PostForm(balancer.url(c.path), url.Values{"query": {c.query}})
+		resp, err := balancer.client.PostForm(balancer.url(target), url.Values{"query": {c.query}})
 		if err == nil {
 			resp.Body.Close()
 			if resp.StatusCode < 500 {
 				t.Errorf("%s %s: %s", c.path, c.query, resp.Status)
 			}
 		}
-		if got := asked.Load(); got != c.nodes {
-			t.Errorf("%s %s was asked for %d times instead of %d", c.path, c.query, got, c.nodes)
-		}
 	}
+	// A mock can get to a request after the balancer has given it up.
+	await(t, "the mocks to see all attempts", time.Minute, func() error {
+		mu.Lock()
+		defer mu.Unlock()
+		if !maps.Equal(asked, want) {
+			return fmt.Errorf("attempts %v, want %v", asked, want)
+		}
+		return nil
+	})
 }
 
 // TestBalancerRetriesAfterNodeGoesDown covers a query that has used its retry when HAProxy aborts it. That also
