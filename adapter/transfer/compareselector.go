@@ -7,7 +7,6 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/remote/pipeline"
 	"herringbone/storage/series"
 )
 
@@ -17,7 +16,7 @@ var ignoreUsage = labels.MustNewMatcher(labels.MatchEqual, "__ignore_usage__", "
 // batchSelector builds a selector that matches a batch of series, and few others. Series of other sources must be left
 // out, because a remote read fails if any series that it matches has been downsampled.
 type batchSelector struct {
-	common  pipeline.Selector
+	common  series.Selector
 	series  int
 	metrics map[string]bool
 	names   map[string]bool // Of labels.

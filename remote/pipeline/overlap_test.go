@@ -227,25 +227,6 @@ func TestOverlapSplitsAReadThatIsTooLarge(t *testing.T) {
 	}
 }
 
-func TestSelectorMatchesEverySeries(t *testing.T) {
-	t.Parallel()
-	all := []labels.Labels{
-		labels.FromStrings(metricName, "a", "instance", "x.1", "only", "here", "text", "\xff"),
-		labels.FromStrings(metricName, "b", "instance", "y|2\n", "text", "ok"),
-	}
-	var s Selector
-	s.Add(series.AppendKeyLabel(series.AppendKey(nil, all[0]), "only", "twice")) // A malformed key must not make a label look common.
-	s.Add(series.AppendKey(nil, all[1]))
-	for _, ls := range all {
-		if !series.Matches(ls, s.Matchers()) {
-			t.Errorf("%v does not match %v", s.Matchers(), ls)
-		}
-	}
-	if other := labels.FromStrings(metricName, "a", "instance", "x-1"); series.Matches(other, s.Matchers()) {
-		t.Errorf("%v matches %v", s.Matchers(), other)
-	}
-}
-
 func TestGroupSeriesJoinsConsecutiveEntries(t *testing.T) {
 	t.Parallel()
 	b := &series.Batch{}

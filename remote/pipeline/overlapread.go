@@ -51,7 +51,7 @@ type storedSelection struct {
 
 func selectionOf(wanted []*importedSeries) *storedSelection {
 	return &storedSelection{wanted: wanted, matchers: sync.OnceValue(func() []*labels.Matcher {
-		var selector Selector
+		var selector series.Selector
 		for _, s := range wanted {
 			selector.Add(s.key)
 		}

@@ -1,4 +1,4 @@
-package pipeline
+package series
 
 import (
 	"regexp"
@@ -6,8 +6,6 @@ import (
 	"strings"
 
 	"github.com/prometheus/prometheus/model/labels"
-
-	"herringbone/storage/series"
 )
 
 // maxMatcherBytes limits the values that a matcher lists, except for metric names. A label with more is not matched.
@@ -35,7 +33,7 @@ type labelValues struct {
 // Add adds the series with the given key, which may be malformed.
 func (s *Selector) Add(key []byte) {
 	position := 0
-	series.HashLabels(key, func(name, value []byte) uint64 {
+	HashLabels(key, func(name, value []byte) uint64 {
 		if l := s.find(name, position); l != nil && l.series == s.series {
 			l.add(value)
 		}
@@ -55,7 +53,7 @@ func (s *Selector) find(name []byte, position int) *labelValues {
 			return &s.common[i]
 		}
 	}
-	if s.series > 0 || len(s.common) >= maxSelectorLabels && string(name) != metricName {
+	if s.series > 0 || len(s.common) >= maxSelectorLabels && string(name) != labels.MetricName {
 		return nil
 	}
 	s.common = append(s.common, labelValues{name: string(name), known: map[string]int{}})
@@ -72,7 +70,7 @@ func (l *labelValues) add(value []byte) {
 		}
 		l.last = l.values[i]
 	}
-	if l.bytes <= maxMatcherBytes || l.name == metricName {
+	if l.bytes <= maxMatcherBytes || l.name == labels.MetricName {
 		l.series++
 	}
 }
