@@ -52,9 +52,10 @@ type request struct {
 	written  series.Written // The result of all batches submitted so far.
 
 	// A protocol's decode function may set these.
-	allOrNothing bool                            // See Write.AllOrNothing.
-	onReject     func(histogram bool, index int) // See Write.OnReject.
-	onDone       func(series.Written, error)     // Called with the outcome, even after a decoding error or a panic.
+	allOrNothing    bool                            // See Write.AllOrNothing.
+	rejectConflicts bool                            // See Write.RejectConflicts.
+	onReject        func(histogram bool, index int) // See Write.OnReject.
+	onDone          func(series.Written, error)     // Called with the outcome, even after a decoding error or a panic.
 
 	rejectedPoints int    // Set by OTLP's onDone.
 	failedMetric   string // The first metric of the latest batch, if the pipeline has failed it.
@@ -242,7 +243,7 @@ func (h *handler) submit(ctx context.Context, req *request, l *lease) error {
 	d.batch.Origin = req.origin
 	written, err := h.opts.Pipeline.Write(ctx, pipeline.Write{
 		Tenant: l.tenant, Batch: &d.batch, Rejected: d.setAside.Rejected, AllOrNothing: req.allOrNothing, Reserve: d.reserve, OnReject: req.onReject,
-		SkipRelabel: req.verbatim, Filter: req.filter, ExtraLabels: req.extra, Overlap: req.overlap,
+		SkipRelabel: req.verbatim, Filter: req.filter, ExtraLabels: req.extra, Overlap: req.overlap, RejectConflicts: req.rejectConflicts,
 	})
 	req.written.Add(&written)
 	req.failedMetric = ""
@@ -256,7 +257,7 @@ func (h *handler) put(req *request) {
 	req.decoder.batch.Reset() // Histograms, exemplars and metadata belong to the store now.
 	req.response, req.decoder.spill = nil, nil
 	req.written, req.allOrNothing, req.onReject, req.onDone = series.Written{}, false, nil, nil
-	req.failedMetric, req.overlap = "", pipeline.OverlapIgnore
+	req.failedMetric, req.overlap, req.rejectConflicts = "", pipeline.OverlapIgnore, false
 	h.scrub(req)
 	if req.size() <= maxPooled {
 		h.pool.Put(req)

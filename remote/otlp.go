@@ -81,7 +81,7 @@ func (h *handler) decodeOTLP(r *http.Request, req *request, l *lease) error {
 	if req.filter.Restricts() || len(req.extra) > 0 {
 		c.sender = series.FirstOf(fmt.Appendf(nil, "%q %q", req.filter, req.extra))
 	}
-	req.onReject = c.onReject
+	req.onReject, req.rejectConflicts = c.onReject, true
 	req.onDone = func(_ series.Written, err error) {
 		c.finishDeltas(err != nil)
 		req.rejectedPoints = c.rejectedPoints()

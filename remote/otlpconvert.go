@@ -33,8 +33,9 @@ type otlpConversion struct {
 	infoInterval time.Duration
 	promotesAll  bool // All resource attributes become labels.
 
-	keys  *otlpKeys // If it is nil, the converter gets all metrics.
-	names encodedNames
+	keys        *otlpKeys
+	convertsAll bool // The converter gets all metrics. Tests compare that with the direct path.
+	names       encodedNames
 	// plain matches the metrics of the current resource that are neither added nor queued yet.
 	plain     plainQueue
 	histogram pmetric.HistogramDataPoint // Scratch: the current data point of a plain histogram.
@@ -47,6 +48,7 @@ type otlpConversion struct {
 	filtered int         // Data points rejected before the conversion.
 	points   []otlpPoint // The others, in the order of the request.
 	next     int         // The point that the next sample belongs to.
+	end      int         // The index after the last point of the current resource.
 	// One for each of the batch's samples and histograms.
 	sampleSources, histogramSources []otlpSource
 
@@ -62,7 +64,7 @@ type otlpPoint struct {
 	time     int64 // In nanoseconds.
 	samples  int32 // That the converter has yet to deliver.
 	delta    bool
-	checked  bool // It is cumulative, and its resource has no ID. See series.Entry.CheckedPoint.
+	checked  bool // It is cumulative, and its resource has a service name but no ID. See series.Entry.CheckedPoint.
 	rejected bool
 }
 
@@ -115,19 +117,28 @@ func (h *handler) newOTLPConversion(d *decoder, tenant series.Tenant) *otlpConve
 
 // convert adds md to the decoder's batch, and empties md. plain is the result of takePlainMetrics, or nil.
 func (c *otlpConversion) convert(ctx context.Context, md pmetric.Metrics, plain []plainQueue) error {
+	if plain == nil {
+		plain = make([]plainQueue, md.ResourceMetrics().Len())
+	}
+	ends := make([]int, md.ResourceMetrics().Len()) // Of each resource, in c.points.
+	for i, rm := range md.ResourceMetrics().All() {
+		plain[i] = c.filterResource(rm, plain[i])
+		ends[i] = len(c.points)
+	}
+	if err := c.separateScopes(md, plain); err != nil {
+		return err
+	}
 	resource := pmetric.NewResourceMetrics()
 	for i, rm := range md.ResourceMetrics().All() {
 		rm.MoveTo(resource) // The previous one can now be garbage collected.
-		if plain != nil {
-			c.plain, plain[i] = plain[i], nil
-		}
-		first := len(c.points)
-		if c.filterResource(resource); len(c.points) == first {
+		c.plain, plain[i] = plain[i], nil
+		first := c.end
+		if c.end = ends[i]; c.end == first {
 			continue
 		}
 		err := c.addResource(ctx, resource)
 		if err == nil {
-			err = c.addTargetInfo(c.points[first:])
+			err = c.addTargetInfo(c.points[first:c.end])
 		}
 		if err != nil && !errors.Is(err, errResourceRejected) {
 			return err
@@ -148,7 +159,7 @@ func (c *otlpConversion) addResource(ctx context.Context, rm pmetric.ResourceMet
 	queued := c.queue.ResourceMetrics().At(0)
 	attributes := rm.Resource().Attributes()
 	c.targetInfo = c.targetInfo[:0]
-	direct := c.keys != nil && c.keys.setResource(attributes)
+	direct := !c.convertsAll && c.keys.setResource(attributes)
 	if direct {
 		c.targetInfo, direct = c.keys.appendTargetInfo(c.targetInfo, attributes)
 	}
@@ -234,15 +245,15 @@ func (c *otlpConversion) convertQueue(ctx context.Context) error {
 // rejectResource handles an error of the converter. After filtering, that is a resource attribute with an invalid name:
 // it costs all data points if the attribute is promoted, and otherwise only target_info.
 func (c *otlpConversion) rejectResource(err error) {
-	c.decoder.setAside.Reject(series.ReasonLabels, max(1, len(c.points)-c.next), func() string { return "resource attributes: " + err.Error() })
-	for ; c.next < len(c.points); c.next++ {
+	c.decoder.setAside.Reject(series.ReasonLabels, max(1, c.end-c.next), func() string { return "resource attributes: " + err.Error() })
+	for ; c.next < c.end; c.next++ {
 		c.points[c.next].rejected = true
 	}
 }
 
 // Append implements storage.AppenderV2.
 func (c *otlpConversion) Append(_ storage.SeriesRef, ls labels.Labels, start, t int64, v float64, h *histogram.Histogram, _ *histogram.FloatHistogram, o storage.AppendV2Options) (storage.SeriesRef, error) {
-	if c.next == len(c.points) { // It follows the resource's last data point.
+	if c.next == c.end { // It follows the resource's last data point.
 		c.targetInfo = series.AppendKey(c.targetInfo[:0], ls)
 		return 0, nil
 	}

@@ -101,7 +101,7 @@ func compareWithConverter(t *testing.T, body []byte, settings uint16) {
 		return
 	}
 	direct, oracle := testConversion(otlpOptionsOf(settings)), testConversion(otlpOptionsOf(settings))
-	oracle.keys = nil
+	oracle.convertsAll = true
 	if err := errors.Join(direct.convert(t.Context(), metrics, plain), oracle.convert(t.Context(), whole.Metrics(), nil)); err != nil {
 		t.Fatal(err)
 	}

@@ -38,7 +38,8 @@ type fault struct {
 }
 
 // filterResource removes the bad data points of a resource, and lists the others in c.points. It also identifies the sender.
-func (c *otlpConversion) filterResource(rm pmetric.ResourceMetrics) {
+// The result has an element for each metric that is left.
+func (c *otlpConversion) filterResource(rm pmetric.ResourceMetrics, unfiltered plainQueue) plainQueue {
 	ofResource := checkSize("the resource", rm.Resource().Attributes())
 	var sender otlpSender
 	if ofResource.reason == "" {
@@ -47,8 +48,7 @@ func (c *otlpConversion) filterResource(rm pmetric.ResourceMetrics) {
 		}
 		sender = senderOf(rm.Resource().Attributes())
 	}
-	unfiltered := c.plain
-	c.plain = c.plain[:0] // Writing never overtakes reading.
+	filtered := unfiltered[:0] // Writing never overtakes reading.
 	rm.ScopeMetrics().RemoveIf(func(sm pmetric.ScopeMetrics) bool {
 		inherited := ofResource
 		if inherited.reason == "" {
@@ -63,12 +63,13 @@ func (c *otlpConversion) filterResource(rm pmetric.ResourceMetrics) {
 			}
 			isEmpty := len(c.points) == before
 			if !isEmpty {
-				c.plain = append(c.plain, plain)
+				filtered = append(filtered, plain)
 			}
 			return isEmpty
 		})
 		return sm.Metrics().Len() == 0
 	})
+	return filtered
 }
 
 // checkSize checks attributes, and other texts of their owner that can become labels.
@@ -309,7 +310,7 @@ func (f *metricFilter) list(at pcommon.Timestamp, bad fault, samples int) bool {
 			return fmt.Sprintf("timestamp %s is more than %v in the future", time.UnixMilli(ms).UTC().Format(time.RFC3339), f.decoder.ahead)
 		})
 	default:
-		checked := f.cumulative && !f.sender.hasID
+		checked := f.cumulative && f.sender.mayBeReplica
 		f.points = append(f.points, otlpPoint{time: int64(at), samples: int32(samples), delta: f.delta, checked: checked})
 		return true
 	}

@@ -162,7 +162,7 @@ func identifiesTarget(l labels.Label) bool {
 func (k *otlpKeys) setScope(sm pmetric.ScopeMetrics) bool {
 	k.added = k.added[:0]
 	if scope := sm.Scope(); k.promotesScope(scope) {
-		k.add("otel_scope_name", scope.Name())
+		k.add(scopeNameLabel, scope.Name())
 		k.add("otel_scope_version", scope.Version())
 		k.add("otel_scope_schema_url", sm.SchemaUrl())
 		for name, v := range scope.Attributes().All() {
@@ -212,7 +212,7 @@ func (k *otlpKeys) translateMetric(m otlptranslator.Metric) (_ translatedMetric,
 	if err != nil || name == "" {
 		return translatedMetric{}, false
 	}
-	translated := translatedMetric{name: name, unit: new(otlptranslator.UnitNamer).Build(m.Unit)}
+	translated := translatedMetric{name: name, countName: name + "_count", unit: new(otlptranslator.UnitNamer).Build(m.Unit)}
 	remember(k.translations.metrics, m, translated, len(m.Name)+len(m.Unit))
 	return translated, true
 }
@@ -347,17 +347,24 @@ func (k *otlpKeys) add(name, value string) {
 }
 
 func (k *otlpKeys) addAttribute(attribute, value string) bool {
-	name, ok := k.translations.labels[attribute]
-	if !ok {
-		attribute = strings.Clone(attribute) // It can refer to the body, and so can its translation.
-		var err error
-		if name, err = k.labelNamer.Build(attribute); err != nil {
-			return false
-		}
-		remember(k.translations.labels, attribute, name, len(attribute))
+	name, ok := k.translateAttribute(attribute)
+	if ok {
+		k.add(name, value)
 	}
-	k.add(name, value)
-	return true
+	return ok
+}
+
+func (k *otlpKeys) translateAttribute(attribute string) (name string, ok bool) {
+	if name, ok := k.translations.labels[attribute]; ok {
+		return name, true
+	}
+	attribute = strings.Clone(attribute) // It can refer to the body, and so can its translation.
+	name, err := k.labelNamer.Build(attribute)
+	if err != nil {
+		return "", false
+	}
+	remember(k.translations.labels, attribute, name, len(attribute))
+	return name, true
 }
 
 // mergeLabels sorts added, and sets dst to the sorted union of both lists. It returns false if a name occurs twice.

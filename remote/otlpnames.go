@@ -13,7 +13,10 @@ type translations struct {
 	metrics map[otlptranslator.Metric]translatedMetric
 }
 
-type translatedMetric struct{ name, unit string }
+type translatedMetric struct {
+	name, unit string
+	countName  string // Of its count, if it is a histogram or a summary.
+}
 
 // These bound the memory of each cache.
 const maxCachedNames, maxCachedNameBytes = 4096, 256

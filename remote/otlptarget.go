@@ -14,7 +14,7 @@ import (
 	"go.opentelemetry.io/collector/pdata/pcommon"
 )
 
-// This file has the two departures from Prometheus' translation, for inputs that it would merge into one series: resources
+// This file has two departures from Prometheus' translation, for inputs that it would merge into one series: resources
 // without an ID, and data points with their own job or instance. Both edit attributes before the conversion, so the direct
 // path and the converter see the same request.
 
@@ -43,15 +43,16 @@ func attributeText(attributes pcommon.Map, name string) string {
 // otlpSender has the job and instance of all series of a resource. Without an ID, instance is the resource's attribute of that name.
 type otlpSender struct {
 	job, instance string
-	hasID         bool
+	// mayBeReplica: it has a service name, but no ID. Collectors that poll one database have neither, and rightly share a series.
+	mayBeReplica bool
 }
 
 func senderOf(resource pcommon.Map) otlpSender {
 	t := targetOf(resource)
 	if t.instance != "" {
-		return otlpSender{job: t.job, instance: t.instance, hasID: true}
+		return otlpSender{job: t.job, instance: t.instance}
 	}
-	return otlpSender{job: t.job, instance: attributeText(resource, model.InstanceLabel)}
+	return otlpSender{job: t.job, instance: attributeText(resource, model.InstanceLabel), mayBeReplica: attributeText(resource, serviceName) != ""}
 }
 
 // exportClashes renames the attributes of a data point that clash with the sender's labels, as a scrape does. Keeping only one

@@ -142,7 +142,7 @@ func TestOTLPReplicasGetOwnSeries(t *testing.T) {
 func TestOTLPChecksCumulativePointsWithoutID(t *testing.T) {
 	t.Parallel()
 	const cumulative = "[Sum_total 2 Histogram_sum 3 Histogram_count 3 Histogram_bucket 3 ExponentialHistogram 4 Summary_sum 5 Summary_count 5]"
-	for resource, want := range map[string]string{"service.name=s": cumulative, "host.name=h": cumulative, "service.instance.id=1": "[]"} {
+	for resource, want := range map[string]string{"service.name=s": cumulative, "host.name=h": "[]", "service.name=s service.instance.id=1": "[]"} {
 		for _, convertDelta := range []bool{false, true} {
 			var checked []string
 			o := testOptions(sinkFunc(func(b *series.Batch) (series.Written, error) {

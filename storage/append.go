@@ -85,6 +85,7 @@ func (s *Store) appendPart(ctx context.Context, t series.Tenant, b *series.Batch
 	var unknown int
 	var layer uint16
 	var generation uint64 // Of the last try.
+	past := s.readPastWriters(ctx, t, b)
 	for n := range maxWriteAttempts {
 		// Also before it is written again: where nobody is reached, it would only be in this node's log, and
 		// of a generation in which others acknowledge writes.
@@ -100,7 +101,7 @@ func (s *Store) appendPart(ctx context.Context, t series.Tenant, b *series.Batch
 			}
 			layer = 0
 		}
-		written, at, err := s.write(ctx, t, b, layer)
+		written, at, err := s.write(ctx, t, b, layer, past)
 		generation = at.generation
 		if n == 0 {
 			first, unknown = written, at.unknown
@@ -139,7 +140,7 @@ type logged struct {
 }
 
 // write puts a batch into this node's log and memory, in a layer: see head.Chunks.MergeFloats.
-func (s *Store) write(ctx context.Context, t series.Tenant, b *series.Batch, layer uint16) (series.Written, logged, error) {
+func (s *Store) write(ctx context.Context, t series.Tenant, b *series.Batch, layer uint16, past pastWriters) (series.Written, logged, error) {
 	g, err := s.begin(ctx)
 	if err != nil {
 		return series.Written{}, logged{}, err
@@ -152,7 +153,7 @@ func (s *Store) write(ctx context.Context, t series.Tenant, b *series.Batch, lay
 	defer s.appenders.Put(w)
 	defer w.release()
 	w.reset(g, t, s.now().Unix())
-	w.layer, w.historyBefore = layer, s.historyBefore(w.now)
+	w.layer, w.historyBefore, w.past = layer, s.historyBefore(w.now), past
 	w.history = markHistory(w.history[:0], b, w.historyBefore)
 	if slices.Contains(w.history, true) {
 		s.importedInto.Store(g.seq)
@@ -285,6 +286,7 @@ type appender struct {
 	records     *head.RecordWriter
 	definitions *head.Definitions
 	writers     head.WriterRecorder
+	past        pastWriters
 
 	known         []*head.Series // One an entry; nil: its key is wrong, or there is no memory for it.
 	wrong         []error        // One a nil of known.
@@ -330,7 +332,7 @@ func (w *appender) reset(g *generation, t series.Tenant, now int64) {
 
 // release drops the references to the generation, which would keep it in memory after its flush while w is in the pool.
 func (w *appender) release() {
-	w.gen, w.memory = nil, nil
+	w.gen, w.memory, w.past = nil, nil, pastWriters{}
 	clear(w.refs)
 	clear(w.found)
 }
@@ -411,12 +413,13 @@ func (w *appender) keepAll(b *series.Batch) {
 		w.findLast(b)
 	}
 	wrong := w.wrong
-	point, secondWriter := uint32(0), false
+	point, to := uint32(0), plainSeries
 	for i := range b.Entries {
 		e := &b.Entries[i]
 		if e.CheckedPoint != point {
-			point = e.CheckedPoint
-			secondWriter = point != 0 && !w.admitPoint(b.Entries[i:], w.known[i:], samples, histograms)
+			if point, to = e.CheckedPoint, plainSeries; point != 0 {
+				to = w.placePoint(b.Entries[i:], w.known[i:], samples, histograms)
+			}
 		}
 		if s := w.known[i]; s == nil {
 			switch n := int(e.Samples + e.Histograms + e.Exemplars); {
@@ -429,8 +432,8 @@ func (w *appender) keepAll(b *series.Batch) {
 				w.rejectKey(series.ReasonLabels, e.Key, n, wrong[0])
 			}
 			wrong = wrong[1:]
-		} else if secondWriter {
-			w.rejectSecondWriter(s, e, samples, histograms)
+		} else if to != plainSeries {
+			w.setAside(to, s, e, samples, histograms)
 		} else {
 			ms := w.found[i]
 			if ms == nil {

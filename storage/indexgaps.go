@@ -50,6 +50,13 @@ func (g *indexGaps) openLocked(t series.Tenant, now time.Time) {
 	}
 }
 
+// epoch changes whenever this node may have missed samples of any tenant. It is never 0.
+func (g *indexGaps) epoch() uint64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.sharedGaps + 1
+}
+
 // beginRestore returns the function to call once all active series of a tenant have been restored from files.
 func (g *indexGaps) beginRestore(t series.Tenant) (done func()) {
 	g.mu.Lock()

@@ -16,6 +16,7 @@ import (
 
 type metrics struct {
 	samples, histograms, exemplars prometheus.Counter
+	writerReadFailures             prometheus.Counter
 	rejected                       *prometheus.CounterVec
 	appendSeconds                  prometheus.Histogram
 	appendFailures                 prometheus.Counter
@@ -44,29 +45,30 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	f := instrument.New(reg, "herringbone_storage_")
 	seconds := func(start float64) []float64 { return prometheus.ExponentialBuckets(start, 2, 14) }
 	return &metrics{
-		samples:           f.Counter("samples_appended_total", "Total number of float samples durably stored."),
-		histograms:        f.Counter("histograms_appended_total", "Total number of native histogram samples durably stored."),
-		exemplars:         f.Counter("exemplars_appended_total", "Total number of exemplars durably stored."),
-		rejected:          f.CounterVec("rejected_total", "Total number of samples rejected by the storage engine, by reason.", "reason"),
-		appendSeconds:     f.Histogram("append_duration_seconds", "Duration of appends, including the WAL sync.", seconds(0.0005)),
-		appendFailures:    f.Counter("append_failures_total", "Total number of failed appends."),
-		ofTenant:          instrument.New(reg, "herringbone_tenant_").CounterVec("appended_samples_total", "Total number of samples durably appended per tenant, including native histograms and samples overwritten within their own request.", "tenant"),
-		flushes:           f.Counter("flushes_total", "Total number of successful flushes."),
-		flushFailures:     f.Counter("flush_failures_total", "Total number of failed flushes. Failed flushes are retried."),
-		flushedSamples:    f.Counter("flushed_samples_total", "Total number of samples written to level 0 files."),
-		flushedBy:         f.Counter("flushed_bytes_total", "Total bytes written to level 0 files."),
-		flushSeconds:      f.Histogram("flush_duration_seconds", "Duration of flushes.", seconds(0.01)),
-		deletes:           f.Counter("deletes_total", "Total number of delete requests committed."),
-		deletedRows:       f.Counter("deleted_rows_total", "Total number of rows in files that delete requests marked as deleted."),
-		held:              f.Counter("flush_held_seconds_total", "Total time that flushes waited for compaction to catch up. Writes can be delayed during this time."),
-		logRefused:        f.Counter("log_full_refusals_total", "Total number of writes rejected while flushes were failing, because the WAL reached storage.max_log or the remaining disk space was needed for flushing."),
-		newSeriesRejected: f.Counter("new_series_refused_samples_total", "Total number of samples rejected because storage.memory had no room for new series. Clients retry these samples."),
-		corruptReads:      f.Counter("corrupt_reads_total", "Total number of reads by queries that failed because a data file is corrupt or missing."),
-		spread:            newSpreadMetrics(f),
-		wal:               wal.NewMetrics(reg),
-		walTorn:           f.Counter("wal_torn_total", "Total number of torn writes truncated from the end of the WAL at startup."),
-		walDamaged:        f.Counter("wal_damaged_records_total", "Total number of corrupt WAL records skipped at startup."),
-		walOrphans:        f.Counter("wal_orphan_samples_total", "Total number of samples lost because their series was defined in a corrupt WAL record."),
+		samples:            f.Counter("samples_appended_total", "Total number of float samples durably stored."),
+		histograms:         f.Counter("histograms_appended_total", "Total number of native histogram samples durably stored."),
+		exemplars:          f.Counter("exemplars_appended_total", "Total number of exemplars durably stored."),
+		writerReadFailures: f.Counter("writer_read_failures_total", "Total number of writes of OTLP senders without an ID whose series could not be compared with the stored samples."),
+		rejected:           f.CounterVec("rejected_total", "Total number of samples rejected by the storage engine, by reason.", "reason"),
+		appendSeconds:      f.Histogram("append_duration_seconds", "Duration of appends, including the WAL sync.", seconds(0.0005)),
+		appendFailures:     f.Counter("append_failures_total", "Total number of failed appends."),
+		ofTenant:           instrument.New(reg, "herringbone_tenant_").CounterVec("appended_samples_total", "Total number of samples durably appended per tenant, including native histograms and samples overwritten within their own request.", "tenant"),
+		flushes:            f.Counter("flushes_total", "Total number of successful flushes."),
+		flushFailures:      f.Counter("flush_failures_total", "Total number of failed flushes. Failed flushes are retried."),
+		flushedSamples:     f.Counter("flushed_samples_total", "Total number of samples written to level 0 files."),
+		flushedBy:          f.Counter("flushed_bytes_total", "Total bytes written to level 0 files."),
+		flushSeconds:       f.Histogram("flush_duration_seconds", "Duration of flushes.", seconds(0.01)),
+		deletes:            f.Counter("deletes_total", "Total number of delete requests committed."),
+		deletedRows:        f.Counter("deleted_rows_total", "Total number of rows in files that delete requests marked as deleted."),
+		held:               f.Counter("flush_held_seconds_total", "Total time that flushes waited for compaction to catch up. Writes can be delayed during this time."),
+		logRefused:         f.Counter("log_full_refusals_total", "Total number of writes rejected while flushes were failing, because the WAL reached storage.max_log or the remaining disk space was needed for flushing."),
+		newSeriesRejected:  f.Counter("new_series_refused_samples_total", "Total number of samples rejected because storage.memory had no room for new series. Clients retry these samples."),
+		corruptReads:       f.Counter("corrupt_reads_total", "Total number of reads by queries that failed because a data file is corrupt or missing."),
+		spread:             newSpreadMetrics(f),
+		wal:                wal.NewMetrics(reg),
+		walTorn:            f.Counter("wal_torn_total", "Total number of torn writes truncated from the end of the WAL at startup."),
+		walDamaged:         f.Counter("wal_damaged_records_total", "Total number of corrupt WAL records skipped at startup."),
+		walOrphans:         f.Counter("wal_orphan_samples_total", "Total number of samples lost because their series was defined in a corrupt WAL record."),
 	}
 }
 
@@ -123,7 +125,9 @@ func (m *metrics) appended(t series.Tenant, w series.Written, d time.Duration) {
 	m.histograms.Add(float64(w.Histograms))
 	m.exemplars.Add(float64(w.Exemplars))
 	for _, r := range w.Rejected {
-		m.rejected.WithLabelValues(string(r.Reason)).Add(float64(r.Count))
+		if r.Reason != series.ReasonMultipleWriters {
+			m.rejected.WithLabelValues(string(r.Reason)).Add(float64(r.Count))
+		}
 	}
 	m.appendSeconds.Observe(d.Seconds())
 }

@@ -10,14 +10,23 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file rejects the data points of a second process that writes the same series. See head/writers.go.
+// This file sets aside the data points that would interleave two processes in one series (see head/writers.go). The write
+// pipeline diverts them.
 
-// admitPoint reports whether the data point at the start of the lists may be stored, which requires that none of its series
-// has a younger writer.
+// destination is the series that gets a data point. Of those for the series of one point, the greatest applies.
+type destination uint8
+
+const (
+	plainSeries destination = iota
+	divertedSeries
+	earlySeries
+)
+
+// placePoint chooses the destination of the data point at the start of the lists.
 //
-// It records an admitted point at once, so that the check also holds between the points of one batch. If the write then
+// It records the point at once, so that the check also holds between the points of one batch. If the write then
 // fails, the record still proves that the process was running.
-func (w *appender) admitPoint(entries []series.Entry, known []*head.Series, samples []series.Sample, histograms []series.Histogram) bool {
+func (w *appender) placePoint(entries []series.Entry, known []*head.Series, samples []series.Sample, histograms []series.Histogram) destination {
 	var start, t int64 // All series of a data point have the same.
 	n := 0
 	for ; n < len(entries) && entries[n].CheckedPoint == entries[0].CheckedPoint; n++ {
@@ -25,26 +34,63 @@ func (w *appender) admitPoint(entries []series.Entry, known []*head.Series, samp
 			start, t = entries[n].FirstTimes(samples, histograms)
 			samples, histograms = samples[entries[n].Samples:], histograms[entries[n].Histograms:]
 		}
-		if known[n] != nil && known[n].HasYoungerWriter(start, t) {
-			return false
+	}
+	if !head.NamesProcess(start, t) {
+		return plainSeries
+	}
+	to := plainSeries
+	for _, s := range known[:n] {
+		if s != nil {
+			to = max(to, w.place(s, start, t))
 		}
 	}
 	for _, s := range known[:n] {
-		if s != nil {
+		switch {
+		case s == nil:
+		case to == plainSeries:
 			w.writers.Record(s, start, t)
+			w.past.of(s).addSample(start, t)
+		case to == divertedSeries:
+			w.past.of(s).addDiverted(start, t)
 		}
 	}
-	return true
+	return to
 }
 
-// rejectSecondWriter rejects an entry. The lists begin with the entry's own samples.
-func (w *appender) rejectSecondWriter(s *head.Series, e *series.Entry, samples []series.Sample, histograms []series.Histogram) {
+// place applies head.Series.Fit, with what the stored samples add.
+func (w *appender) place(s *head.Series, start, t int64) destination {
+	if !s.ConfirmedIn(w.past.epoch) {
+		w.past.of(s).recordIn(s, &w.writers)
+		w.writers.Confirm(s, w.past.epoch)
+	}
+	switch s.Fit(start, t) {
+	case head.Interleaves:
+		return divertedSeries
+	case head.Early:
+		return earlySeries
+	case head.Backlog:
+		return w.past.ensure(s).placeBacklog(start, t)
+	case head.TakesOver:
+		w.past.ensure(s) // The series is about to forget a stretch, in which later points of the batch may fall.
+	}
+	return plainSeries
+}
+
+// setAside leaves an entry for the pipeline to divert. The lists begin with the entry's own samples.
+//
+// It is reported as rejected too, because a node of 0.11.0 that has received the request passes that on to the client.
+func (w *appender) setAside(to destination, s *head.Series, e *series.Entry, samples []series.Sample, histograms []series.Histogram) {
+	s.KeepActive(w.now)
 	w.written.RejectSeries(series.ReasonMultipleWriters, e.Key, e.Len(), func() string {
 		return fmt.Sprintf("several processes write this series; give each its own service.instance.id: %.1000s", s.Labels)
 	})
 	w.written.RejectOf(s.Labels.Get(promlabels.MetricName), e.Len())
 	start, t := e.FirstTimes(samples, histograms)
-	w.written.SecondWriters = append(w.written.SecondWriters, series.HashPoint(e.Key, start, t))
+	hash := series.HashPoint(e.Key, start, t)
+	w.written.SecondWriters = append(w.written.SecondWriters, hash)
+	if to == earlySeries {
+		w.written.EarlyPoints = append(w.written.EarlyPoints, hash)
+	}
 }
 
 // withoutSecondWriters returns the batch to write again after a conflict: without the entries that the first attempt has

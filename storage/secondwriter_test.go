@@ -1,11 +1,12 @@
 package storage
 
 import (
+	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/prometheus/prometheus/model/histogram"
 
 	"herringbone/storage/series"
@@ -21,50 +22,135 @@ func addChecked(b *series.Batch, start, t int64, metrics ...string) *series.Batc
 	return b
 }
 
+// forgetful are the states in which a store can be when it gets the next point of a series.
+var forgetful = map[string]func(*rig){
+	"in memory":          func(*rig) {},
+	"frozen":             (*rig).freeze,
+	"flushed":            (*rig).flush,
+	"replayed":           func(r *rig) { r.close(); r.open() },
+	"after a clean stop": func(r *rig) { r.flush(); r.close(); r.open() },
+	"idle":               func(r *rig) { r.flush(); r.store.known.Purge(time.Now().Add(time.Hour), 0) },
+}
+
 func TestSecondWriter(t *testing.T) {
 	t.Parallel()
 	const minute = 60_000
-	now := time.Now().UnixMilli() - 10*minute
-	young, old := now-minute, now-60*minute
+	now := time.Now().UnixMilli() - 600*minute
+	// The series has samples of a server until a job displaces it, and then one of a second job.
+	server, job, young := now-60*minute, now-10*minute, now-minute
+	stored := []struct{ start, t int64 }{{server, job - minute}, {server, job + 1000}, {job, job + 4000}, {young, now}}
 	cases := []struct {
 		name      string
 		start, t  int64
 		unchecked bool
-		rejected  bool
+		setAside  bool
+		early     bool
 	}{
 		{name: "the same process", start: young, t: now + minute},
 		{name: "a retry", start: young, t: now},
+		{name: "an earlier point", start: young, t: now - 1},
 		{name: "a restart", start: now + 1, t: now + minute},
+		{name: "a rolling restart", start: now - 30_000, t: now + minute},
+		{name: "a younger process that arrives late", start: now - 30_000, t: now, setAside: true, early: true},
 		{name: "a start that jitters", start: young - 2000, t: now + minute},
-		{name: "a start beyond the jitter", start: young - 2001, t: now + minute, rejected: true},
-		{name: "an older process", start: old, t: now + 1, rejected: true},
-		{name: "an older process at the same time", start: old, t: now, rejected: true},
-		{name: "an older process that arrives late", start: old, t: now - 1, rejected: true},
-		{name: "a backlog from before a restart", start: old, t: young + 2000},
-		{name: "a point just after the younger start", start: old, t: young + 2001, rejected: true},
-		{name: "just before a takeover", start: old, t: now + 5*minute - 1, rejected: true},
-		{name: "a takeover", start: old, t: now + 5*minute},
+		{name: "a start beyond the jitter", start: young - 2001, t: now + minute, setAside: true},
+		{name: "an older process", start: server, t: now + 1, setAside: true},
+		{name: "an older process at the same time", start: server, t: now, setAside: true},
+		{name: "an older process that arrives late", start: server, t: young, setAside: true},
+		{name: "an older process hours later", start: server, t: now + 500*minute, setAside: true},
+		{name: "a backlog from before a restart", start: job, t: young - 1},
+		{name: "a backlog from before two restarts", start: server, t: job - 1},
+		{name: "a retry from before two restarts", start: server, t: job + 1000},
+		{name: "a backlog after a younger process", start: server, t: young - 1, setAside: true},
+		{name: "a backlog before an older process", start: job, t: job + 500, setAside: true, early: true},
 		{name: "no start", t: now + minute},
-		{name: "another protocol", start: old, t: now + minute, unchecked: true},
+		{name: "an impossible start", start: server, t: server - 1},
+		{name: "another protocol", start: server, t: now + minute, unchecked: true},
 	}
-	for i, state := range []string{"flushed", "replayed", "frozen", "in memory"} {
+	for state, enter := range forgetful {
 		r := newRig(t, nil)
-		for _, c := range cases {
-			r.append(addChecked(&series.Batch{}, young, now, c.name))
+		for _, sample := range stored {
+			b := &series.Batch{}
+			for _, c := range cases {
+				addChecked(b, sample.start, sample.t, c.name)
+			}
+			r.append(b)
 		}
-		r.rearrange(i)
+		enter(r)
 		for _, c := range cases {
 			b := addChecked(&series.Batch{}, c.start, c.t, c.name)
 			if c.unchecked {
 				b.Entries[0].CheckedPoint = 0
 			}
+			// A node of 0.11.0 needs the rejection.
 			w := r.append(b)
-			if w.Partial() != c.rejected || w.StoredAny() == c.rejected {
+			got := [...]bool{len(w.SecondWriters) > 0, w.Partial(), !w.StoredAny(), len(w.EarlyPoints) > 0}
+			if got != [...]bool{c.setAside, c.setAside, c.setAside, c.early} {
 				t.Errorf("%s, %s: %+v", state, c.name, w)
-			} else if c.rejected && (w.Rejected[0].Reason != series.ReasonMultipleWriters || !strings.Contains(w.Rejected[0].Example, "service.instance.id")) {
-				t.Errorf("%s, %s: %+v", state, c.name, w.Rejected)
 			}
 		}
+	}
+}
+
+// Replicas that have been running for days begin to send. If the younger took the series, its total would count as an increase.
+func TestLongRunningReplicaDoesNotTakeOver(t *testing.T) {
+	t.Parallel()
+	now := time.Now().UnixMilli()
+	for state, enter := range forgetful {
+		r := newRig(t, nil)
+		r.append(addChecked(&series.Batch{}, now-3*series.DayMillis, now-1000, "m"))
+		enter(r)
+		if w := r.append(addChecked(&series.Batch{}, now-2*series.DayMillis, now, "m")); w.StoredAny() {
+			t.Errorf("%s: the younger replica got the series", state)
+		}
+		if w := r.append(addChecked(&series.Batch{}, now-3*series.DayMillis, now+1, "m")); !w.StoredAny() {
+			t.Errorf("%s: the first replica lost the series", state)
+		}
+	}
+}
+
+// A job displaced a server days ago. Only the server's diverted series is recent enough to show that.
+func TestDivertedProcessStaysDiverted(t *testing.T) {
+	t.Parallel()
+	now := time.Now().UnixMilli()
+	server, job := now-9*series.DayMillis, now-3*series.DayMillis
+	for state, enter := range forgetful {
+		r := newRig(t, nil)
+		r.append(addChecked(&series.Batch{}, job, job+4000, "m"))
+		key := series.AppendKeyLabel(series.AppendKeyLabel(nil, "__name__", "m"), series.StartLabel, series.FormatStartLabel(server))
+		r.append(&series.Batch{Entries: []series.Entry{{Key: key, Samples: 1}}, Samples: []series.Sample{{T: now - 60_000}}})
+		enter(r)
+		if w := r.append(addChecked(&series.Batch{}, server, now-30_000, "m")); w.StoredAny() {
+			t.Errorf("%s: the server returned to the plain series", state)
+		}
+		if w := r.append(addChecked(&series.Batch{}, now-4000, now, "m")); !w.StoredAny() {
+			t.Errorf("%s: the next job was diverted", state)
+		}
+		if w := r.append(addChecked(&series.Batch{}, server, now-20_000, "m")); w.StoredAny() {
+			t.Errorf("%s: the server's backlog returned to the plain series", state)
+		}
+	}
+}
+
+// Each request of a sender must not read files, and a failure to read them must not fail it.
+func TestPastWritersAreReadOnce(t *testing.T) {
+	t.Parallel()
+	r, now := newRig(t, nil), time.Now().UnixMilli()
+	r.append(addChecked(&series.Batch{}, now-60_000, now-50_000, "m"))
+	forgetful["after a clean stop"](r)
+	for _, f := range r.liveFiles() {
+		if err := r.bucket.Delete(t.Context(), f.Name); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for i := range int64(3) {
+		r.append(addChecked(&series.Batch{}, now-1000, now+i, fmt.Sprint("started after the flush ", i)))
+		if w := r.append(addChecked(&series.Batch{}, now-60_000, now+i, "m")); !w.StoredAny() {
+			t.Errorf("write %d: %+v", i, w)
+		}
+	}
+	if failures := testutil.ToFloat64(r.store.metrics.writerReadFailures); failures != 1 {
+		t.Errorf("%v reads failed, want 1", failures)
 	}
 }
 
@@ -88,7 +174,7 @@ func TestSecondWriterOfNativeHistogram(t *testing.T) {
 }
 
 // The older process has a bucket that the younger one lacks. Storing it would mix their histograms.
-func TestSecondWriterLosesWholePoint(t *testing.T) {
+func TestSecondWriterMovesWholePoint(t *testing.T) {
 	t.Parallel()
 	r, now := newRig(t, nil), time.Now().UnixMilli()
 	b := addChecked(&series.Batch{}, now-10_000, now, "count")

@@ -68,18 +68,22 @@ func (p replicaPair) export(n *runningNode, start, at time.Duration) int {
 	return int(partial.RejectedDataPoints())
 }
 
-// samples returns the number of stored samples.
-func (p replicaPair) samples(n *runningNode) (count int) {
+// samples returns the number of stored samples in the plain series and in the diverted ones.
+func (p replicaPair) samples(n *runningNode) (plain, diverted int) {
 	p.t.Helper()
 	var result matrix
 	await(p.t, "a query result", time.Minute, func() (err error) {
 		result, err = n.query(fmt.Sprintf(`pair_requests{job=%q}[1h]`, p.service), p.first.Add(15*time.Minute))
 		return err
 	})
-	for _, points := range result {
-		count += len(points)
+	for name, points := range result {
+		if strings.Contains(name, "otel_start=") {
+			diverted += len(points)
+		} else {
+			plain += len(points)
+		}
 	}
-	return count
+	return plain, diverted
 }
 
 // awaitOn returns when all nodes have what was acknowledged, because a replica catches up before it serves a query.
@@ -108,16 +112,14 @@ func TestSecondWriterInCluster(t *testing.T) {
 			c.shards[0][0].flush()
 			c.shards[1][0].flush()
 		}
-		for _, old := range nodes {
-			if rejected := pair.export(old, oldStart, at+7*time.Second); rejected != pairPoints {
-				t.Fatalf("after a write to %s, %s rejected %d of the older process' %d points", young.name, old.name, rejected, pairPoints)
+		for i, old := range nodes {
+			if rejected := pair.export(old, oldStart, at+time.Duration(7+i)*time.Second); rejected > 0 {
+				t.Fatalf("after a write to %s, %s rejected %d points of the older process", young.name, old.name, rejected)
 			}
 		}
 	}
-	if rejected := pair.export(nodes[0], oldStart, at+5*time.Minute); rejected > 0 {
-		t.Errorf("%d points were rejected after the younger process had stopped", rejected)
-	}
-	if got, want := pair.samples(c.queryNode), (len(nodes)+1)*pairPoints; got != want {
-		t.Errorf("%d samples are stored, want %d", got, want)
+	plain, diverted := pair.samples(c.queryNode)
+	if rounds := len(nodes); plain != rounds*pairPoints || diverted != rounds*len(nodes)*pairPoints {
+		t.Errorf("%d plain and %d diverted samples after %d rounds", plain, diverted, rounds)
 	}
 }

@@ -73,8 +73,8 @@ func upgradeTwoShards(t *testing.T) {
 	awaitBlockedQuery(all)
 }
 
-// checkSecondWriterDuringUpgrade sends OTLP without an ID through all nodes, of which the first few are upgraded. Nodes of
-// both versions reject all points of the second writer.
+// checkSecondWriterDuringUpgrade sends OTLP without an ID through all nodes, of which the first few are upgraded. An
+// upgraded node diverts the points of the second writer, whichever version stores the series. An old one rejects them.
 func checkSecondWriterDuringUpgrade(t *testing.T, nodes []*runningNode, upgraded int) {
 	for i, n := range nodes {
 		w := newReplicaPair(t, fmt.Sprint("upgraded-", upgraded, "-via-", i))
@@ -83,11 +83,14 @@ func checkSecondWriterDuringUpgrade(t *testing.T, nodes []*runningNode, upgraded
 		}
 		w.awaitOn(nodes)
 		rejected := w.export(n, oldStart, time.Second)
-		if rejected != pairPoints {
-			t.Fatalf("node %d rejected %d points of the second writer, with %d nodes upgraded", i, rejected, upgraded)
+		plain, diverted := w.samples(n)
+		wantDiverted := 0
+		if i < upgraded {
+			wantDiverted = pairPoints
 		}
-		if stored := w.samples(n); stored != 2*pairPoints-rejected {
-			t.Fatalf("node %d rejected %d of %d points, but %d are stored", i, rejected, 2*pairPoints, stored)
+		if plain != pairPoints || diverted != wantDiverted || rejected != pairPoints-wantDiverted {
+			t.Fatalf("with %d nodes upgraded, node %d rejected %d points of the second writer; %d plain and %d diverted samples are stored",
+				upgraded, i, rejected, plain, diverted)
 		}
 	}
 }

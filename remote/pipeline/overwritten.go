@@ -47,20 +47,24 @@ func (w *pendingWrite) removeOverwritten() error {
 		h := asFloatHistogram(histograms[it.index])
 		return !value.IsStaleNaN(h.Sum) && (by.kind != kindHistogram || !h.Equals(asFloatHistogram(histograms[by.index])))
 	}
+	rejectsConflicts, cause := w.RejectConflicts, "Several scopes or senders may have the same series (see otlp.promote_scope_metadata and service.instance.id)"
+	if w.Batch.Origin == series.OriginImport {
+		rejectsConflicts, cause = true, "Relabelling (receive_relabel_configs) or --label may have merged series"
+	}
 	return w.filter(func(*series.Entry) fate { entry++; return kept }, func(e *series.Entry, it item) fate {
 		winner, found := winners[sampleSlot{ids[entry], it.t}]
 		switch {
 		case !found || it.kind == kindExemplar || winner.kind == it.kind && int(winner.index) == it.index:
 			return kept
-		case w.Batch.Origin == series.OriginImport && conflicts(winner, it):
+		case rejectsConflicts && conflicts(winner, it):
 			if it.kind == kindSample {
 				w.result.Samples--
 			} else {
 				w.result.Histograms--
 			}
 			return w.reject(e, series.ReasonUntranslated, 1, func() string {
-				return fmt.Sprintf("two values for one timestamp at %s; the last is stored. Relabelling (receive_relabel_configs) or --label may have merged series: %s",
-					time.UnixMilli(it.t).UTC().Format(time.RFC3339Nano), Describe(e.Key))
+				return fmt.Sprintf("two values for one timestamp at %s; the last is stored. %s: %s",
+					time.UnixMilli(it.t).UTC().Format(time.RFC3339Nano), cause, Describe(e.Key))
 			})
 		case it.kind == kindSample:
 			w.result.Samples--

@@ -164,6 +164,8 @@ type Write struct {
 	// timestamp, or for its labels. The valid samples are then rejected with series.ReasonAborted. Limits on active series
 	// are not covered, because each shard applies them while it stores, and neither are errors.
 	AllOrNothing bool
+	// RejectConflicts rejects a sample that another value of the batch overwrites, as is always done in an import.
+	RejectConflicts bool
 	// Overlap says how an import treats the samples that its series already have.
 	Overlap Overlap
 	// SkipRelabel is for series that have been relabelled before, such as restored series.
@@ -280,6 +282,9 @@ func (p *Pipeline) store(ctx context.Context, w *pendingWrite) error {
 		w.bytes = w.batch.Bytes()
 	}
 	stored, err := sink.Append(ctx, w.Tenant, w.batch)
+	if err == nil || stored.StoredAny() {
+		err = cmp.Or(err, p.divert(ctx, w, &stored))
+	}
 	if err != nil && !stored.StoredAny() {
 		return err
 	}
@@ -301,8 +306,6 @@ func (p *Pipeline) store(ctx context.Context, w *pendingWrite) error {
 func (w *pendingWrite) reduceTo(stored series.Written) error {
 	rejectedKeys, failedKeys, repeated := stored.RejectedKeys, stored.FailedKeys, stored.Repeated
 	stored.RejectedKeys, stored.FailedKeys, stored.Repeated = nil, nil, false
-	secondWriters := stored.SecondWriters
-	stored.SecondWriters = nil
 	w.result.Add(&stored)
 	if stored.MetadataDeclined {
 		if err := w.filter(nil, nil); err != nil { // The caller's batch must not be modified.
@@ -313,14 +316,15 @@ func (w *pendingWrite) reduceTo(stored series.Written) error {
 	if err := w.removeFailed(failedKeys); err != nil {
 		return err
 	}
-	if err := w.removeSecondWriters(secondWriters); err != nil {
-		return err
-	}
-	noExemplars := slices.ContainsFunc(stored.Rejected, func(r series.Rejection) bool { return r.Reason == series.ReasonExemplarLimit })
-	if err := w.removeRejected(rejectedKeys, noExemplars); err != nil || !repeated {
+	if err := w.removeRejected(rejectedKeys, droppedExemplars(&stored)); err != nil || !repeated {
 		return err
 	}
 	return w.removeOverwritten()
+}
+
+// droppedExemplars reports whether a tenant limit has kept all exemplars of a batch from the store.
+func droppedExemplars(stored *series.Written) bool {
+	return slices.ContainsFunc(stored.Rejected, func(r series.Rejection) bool { return r.Reason == series.ReasonExemplarLimit })
 }
 
 // account derives metrics and usage from the result. The node's own metrics count toward neither.
@@ -483,20 +487,6 @@ func (w *pendingWrite) removeFailed(keyHashes []uint64) error {
 	}, nil)
 	w.bytes = w.batch.Bytes()
 	return err
-}
-
-// removeSecondWriters removes the entries that series.Written.SecondWriters lists. They are already counted.
-func (w *pendingWrite) removeSecondWriters(hashes []uint64) error {
-	if len(hashes) == 0 {
-		return nil
-	}
-	listed, entry := w.batch.FindPoints(hashes), -1
-	return w.filter(func(*series.Entry) fate {
-		if entry++; listed[entry] {
-			return rejected
-		}
-		return kept
-	}, nil)
 }
 
 // removeRejected removes the series that the store has rejected, and the exemplars if they were over the tenant's limit.

@@ -1,33 +1,92 @@
 package pipeline
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"testing"
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/limits"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
 
-// A Collector can put both processes into one request. Only the rejected one is reported, and only the other is forwarded.
-func TestSecondWriterInSameBatch(t *testing.T) {
-	ls := labels.FromStrings(metricName, "m")
-	b := batchOf(ls, ls)
-	for i, start := range []int64{20_000, 10_000} {
-		b.Entries[i].CheckedPoint, b.Samples[i].Start = uint32(i+1), start
+// divertingStore sets aside the checked samples with an old start, and lists what it stores.
+type divertingStore struct {
+	stored      []string
+	divertedErr error
+}
+
+const oldStart = 10_000
+
+func (s *divertingStore) Append(_ context.Context, _ series.Tenant, b *series.Batch) (w series.Written, err error) {
+	for i, e := range b.Entries {
+		sample := b.Samples[i]
+		if e.CheckedPoint != 0 && sample.Start == oldStart {
+			w.RejectSeries(series.ReasonMultipleWriters, e.Key, 1, func() string { return "" })
+			w.RejectOf("m", 1)
+			w.SecondWriters = append(w.SecondWriters, series.HashPoint(e.Key, sample.Start, sample.T))
+			continue
+		}
+		if _, _, to := series.FindLabel(e.Key, series.StartLabel); to > 0 && s.divertedErr != nil {
+			return series.Written{}, s.divertedErr
+		}
+		w.Samples++
+		s.stored = append(s.stored, describeSample(e, sample))
 	}
-	store := sinkFunc(func(b *series.Batch) (series.Written, error) {
-		return series.Written{
-			Samples: 1, Rejected: []series.Rejection{{Reason: series.ReasonMultipleWriters, Count: 1}},
-			SecondWriters: []uint64{series.HashPoint(b.Entries[1].Key, b.Samples[1].Start, b.Samples[1].T)},
-		}, nil
-	})
-	var forwarded []series.Sample
-	var reported []int
-	p := New(Options{Store: store, Forward: func(_ series.Tenant, b *series.Batch) { forwarded = slices.Clone(b.Samples) }})
-	write := Write{Tenant: "a", Batch: b, ExtraLabels: []labels.Label{{Name: "a", Value: "b"}}, OnReject: func(_ bool, i int) { reported = append(reported, i) }}
-	if _, err := p.Write(t.Context(), write); err != nil || !slices.Equal(forwarded, b.Samples[:1]) || !slices.Equal(reported, []int{1}) {
-		t.Errorf("forwarded %v, reported %v, error %v", forwarded, reported, err)
+	return w, nil
+}
+
+func describeSample(e series.Entry, s series.Sample) string {
+	ls, own, err := series.ParseOwnKey(e.Key, new(labels.ScratchBuilder), series.Limits{})
+	return fmt.Sprint(ls, " ", s.Start, " ", own && err == nil)
+}
+
+// A Collector can put both processes into one request.
+func TestSecondWriterIsDiverted(t *testing.T) {
+	plain, diverted := `{__name__="m", z="1"} 20000 true`, `{__name__="m", otel_start="1970-01-01T00:00:10.000Z", z="1"} 0 true`
+	onlyPlain := restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, series.StartLabel, "")})
+	for name, c := range map[string]struct {
+		filter   restrict.Filter
+		limits   limits.Limits
+		err      error
+		want     []string
+		reported []int
+	}{
+		"stored":             {want: []string{plain, diverted}},
+		"over the rate":      {limits: limits.Limits{BytesPerSecond: 1}, want: []string{plain, diverted}},
+		"not allowed":        {filter: onlyPlain, want: []string{plain}, reported: []int{1}},
+		"its shard has gone": {err: series.ErrNotReady, want: []string{plain}},
+	} {
+		ls := labels.FromStrings(metricName, "m", "z", "1")
+		b := batchOf(ls, ls)
+		for i, start := range []int64{20_000, oldStart} {
+			b.Entries[i].CheckedPoint, b.Samples[i].Start = uint32(i+1), start
+		}
+		store, sent := &divertingStore{divertedErr: c.err}, fmt.Sprint(*b)
+		var forwarded []string
+		var reported []int
+		p := New(Options{
+			Store: store, Limits: limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return &c.limits }}),
+			Forward: func(_ series.Tenant, b *series.Batch) {
+				for i, e := range b.Entries {
+					forwarded = append(forwarded, describeSample(e, b.Samples[i]))
+				}
+			},
+		})
+		written, err := p.Write(t.Context(), Write{Tenant: "a", Batch: b, Filter: c.filter, OnReject: func(_ bool, i int) { reported = append(reported, i) }})
+		if !errors.Is(err, c.err) || !slices.Equal(store.stored, c.want) || !slices.Equal(forwarded, c.want) || !slices.Equal(reported, c.reported) {
+			t.Errorf("%s: stored %q, forwarded %q, reported %v, error %v", name, store.stored, forwarded, reported, err)
+		}
+		if err == nil && (written.Samples != len(c.want) || len(written.Rejected) != len(c.reported) || written.RejectedOf["m"] != len(c.reported)) {
+			t.Errorf("%s: %+v", name, written)
+		}
+		if fmt.Sprint(*b) != sent {
+			t.Errorf("%s: the batch was modified", name)
+		}
 	}
 }
 

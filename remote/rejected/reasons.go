@@ -50,8 +50,6 @@ var remedies = map[series.Reason]string{
 	series.ReasonNotAllowed:    "Add the labels that the token's selectors require, or use another token.",
 	series.ReasonDownsampled:   "If the samples were sent before, nothing is lost. To replace the downsampled data, delete the series in that time range, and send all of its samples again.",
 
-	series.ReasonMultipleWriters: "Give each process its own service.instance.id, such as a random UUID. Until then, only the youngest process is stored.",
-
 	Malformed:     "Check that the client's protocol, compression and parameters suit the path.",
 	Unauthorized:  "Give the client a valid token with the write permission, and the right tenant.",
 	WrongEndpoint: "Correct the client's URL, port or protocol.",

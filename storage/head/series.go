@@ -24,7 +24,7 @@ type Series struct {
 	holders atomic.Int32
 	silent  atomic.Uint32 // When its last sample came, as far as released holders know; Unix seconds.
 
-	writer atomic.Pointer[writerTimes] // See writers.go.
+	writer atomic.Pointer[stretch] // See writers.go.
 }
 
 // The flags of Series.traits.

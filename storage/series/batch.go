@@ -62,9 +62,9 @@ type Entry struct {
 	Samples    int32
 	Histograms int32
 	Exemplars  int32
-	// CheckedPoint, unless it is 0, makes the store reject the entry if a younger process is writing its series (see
+	// CheckedPoint, unless it is 0, makes the store set the entry aside if it would interleave two processes in its series (see
 	// head/writers.go). Such an entry has at most one sample or histogram. Consecutive entries with the same number come
-	// from one data point, and are rejected together.
+	// from one data point, and are set aside together.
 	CheckedPoint uint32
 }
 

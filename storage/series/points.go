@@ -3,6 +3,7 @@ package series
 import (
 	"encoding/binary"
 	"slices"
+	"time"
 )
 
 // This file has what the store and the write pipeline share about entries with a CheckedPoint.
@@ -42,4 +43,26 @@ func (b *Batch) FindPoints(hashes []uint64) []bool {
 		samples, histograms = samples[e.Samples:], histograms[e.Histograms:]
 	}
 	return listed
+}
+
+// StartLabel marks the series to which the points of one process are diverted. Its value is stored data.
+const StartLabel = "otel_start"
+
+// EarlySuffix ends the value of StartLabel for Written.EarlyPoints. ParseStartLabel does not accept such a value.
+const EarlySuffix = "-early"
+
+const startLabelLayout = "2006-01-02T15:04:05.000Z"
+
+// FormatStartLabel returns the value of StartLabel for a start timestamp.
+func FormatStartLabel(start int64) string {
+	return time.UnixMilli(start).UTC().Format(startLabelLayout)
+}
+
+// ParseStartLabel is the inverse of FormatStartLabel.
+func ParseStartLabel(value string) (start int64, ok bool) {
+	if value == "" {
+		return 0, false
+	}
+	t, err := time.Parse(startLabelLayout, value)
+	return t.UnixMilli(), err == nil
 }

@@ -39,16 +39,16 @@ const (
 	ReasonAborted Reason = "request_aborted"
 	// ReasonNotAllowed: the series does not match the label selectors of its token or request.
 	ReasonNotAllowed Reason = "series_not_allowed"
-	// ReasonMultipleWriters: a younger process is writing the same series. See Entry.CheckedPoint.
+	// ReasonMultipleWriters only passes from the store to the write pipeline, which diverts the samples. See Entry.CheckedPoint.
 	ReasonMultipleWriters Reason = "multiple_writers"
 	// ReasonDownsampled: the sample lies inside an aggregate whose raw samples were dropped.
 	ReasonDownsampled Reason = "already_downsampled"
 )
 
-// Reasons are all of them.
+// Reasons are those that a client can get.
 var Reasons = []Reason{
 	ReasonLabels, ReasonFuture, ReasonTooOld, ReasonTime, ReasonHistogram, ReasonExemplar, ReasonEmpty, ReasonLimit, ReasonExemplarLimit,
-	ReasonUntranslated, ReasonText, ReasonAborted, ReasonNotAllowed, ReasonMultipleWriters, ReasonDownsampled,
+	ReasonUntranslated, ReasonText, ReasonAborted, ReasonNotAllowed, ReasonDownsampled,
 }
 
 // Tolerated reports whether a rejection loses no sample. It is counted, but does not make the write a partial one.
@@ -97,6 +97,8 @@ type Written struct {
 	// SecondWriters has the HashPoint of each entry that was rejected with ReasonMultipleWriters. Its key is not enough, because
 	// the batch can have the same series from the accepted process too.
 	SecondWriters []uint64 `json:",omitempty"`
+	// EarlyPoints are those of SecondWriters that precede what their process may write to the plain series.
+	EarlyPoints []uint64 `json:",omitempty"`
 	// FailedKeys has the HashKey of each entry that is not known to be stored. It is set only along with an error.
 	FailedKeys []uint64 `json:",omitempty"`
 	// Repeated is set if the batch may have two samples with the same series and timestamp. Both are counted as stored.
@@ -143,6 +145,15 @@ func (w *Written) RejectOf(metric string, n int) {
 		w.RejectedOf = map[string]int{}
 	}
 	w.RejectedOf[metric] += n
+}
+
+// UnrejectOf takes back a call of RejectOf.
+func (w *Written) UnrejectOf(metric string, n int) {
+	if w.RejectedOf[metric] > n {
+		w.RejectedOf[metric] -= n
+	} else {
+		delete(w.RejectedOf, metric)
+	}
 }
 
 // Reject adds n set-aside samples. Only the first example of a reason is kept,
@@ -194,7 +205,7 @@ func (w *Written) Add(part *Written) {
 	}
 	w.RejectedKeys, w.Repeated = append(w.RejectedKeys, part.RejectedKeys...), w.Repeated || part.Repeated
 	w.FailedKeys = append(w.FailedKeys, part.FailedKeys...)
-	w.SecondWriters = append(w.SecondWriters, part.SecondWriters...)
+	w.SecondWriters, w.EarlyPoints = append(w.SecondWriters, part.SecondWriters...), append(w.EarlyPoints, part.EarlyPoints...)
 	w.MetadataDeclined = w.MetadataDeclined || part.MetadataDeclined
 	for _, r := range part.Rejected {
 		w.RejectMetric(r.Reason, r.Metric, r.Count, func() string { return r.Example })

@@ -24,7 +24,6 @@ const causes: Record<string, string> = {
   untranslated: 'Malformed lines, or OTLP data points that cannot be converted',
   series_not_allowed: 'The series does not match the label selectors of the token or request',
   request_aborted: 'Valid samples in a failed request with accept_partial=false',
-  multiple_writers: 'Several OTLP senders with the same resource attributes',
   already_downsampled: 'Samples inside an interval whose raw samples were dropped',
 };
 

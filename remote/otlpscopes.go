@@ -1,0 +1,194 @@
+package remote
+
+import (
+	"iter"
+
+	"github.com/prometheus/prometheus/storage/remote/otlptranslator/prometheusremotewrite"
+	"go.opentelemetry.io/collector/pdata/pcommon"
+	"go.opentelemetry.io/collector/pdata/pmetric"
+
+	"herringbone/storage/series"
+)
+
+// This file keeps apart the scopes of a resource that have the same series, such as two modules with a counter "errors". The
+// scope whose name sorts first keeps the series. The data points of the others get the attribute otel_scope_name, so a series
+// without such a conflict has the labels that Prometheus gives it.
+//
+// It edits attributes before the conversion, because deltas are summed up by their final series.
+
+const scopeNameLabel = "otel_scope_name"
+
+// scopedMetric is a metric of a filtered request.
+type scopedMetric struct {
+	pmetric.Metric
+	resource pcommon.Map
+	scope    string
+	plain    **plainMetric // Its place in the plainQueue of its resource.
+}
+
+// scopedPoint identifies the series of a data point, whatever its scope.
+type scopedPoint struct {
+	resource   string // See hashAttributes.
+	metric     scopedName
+	attributes uint64
+}
+
+// scopedName is equal for the metrics whose series can be the same.
+type scopedName struct{ name, kind, unit string }
+
+// separateScopes adds scopeNameLabel where it is needed. plain has a queue for each resource.
+func (c *otlpConversion) separateScopes(md pmetric.Metrics, plain []plainQueue) error {
+	if c.settings.PromoteScopeMetadata || !hasSeveralScopes(md) {
+		return nil
+	}
+	contested, err := c.contestedMetrics(md, plain)
+	if err != nil || len(contested) == 0 {
+		return err
+	}
+	type claim struct {
+		series     scopedPoint
+		scope      string
+		attributes pcommon.Map
+	}
+	var claims []claim
+	owners := map[scopedPoint]string{}
+	var resource pcommon.Map
+	var resourceHash string
+	for _, m := range contested {
+		if m.resource != resource {
+			resource, resourceHash = m.resource, hashAttributes(m.resource)
+		}
+		(*m.plain).restore(m.Metric) // The estimate of scanOTLP covers that.
+		*m.plain = nil
+		name := c.scopedName(m.Metric)
+		for attributes := range pointAttributes(m.Metric) {
+			if err := c.decoder.charge(scopedPointBytes); err != nil {
+				return err
+			}
+			id := scopedPoint{resourceHash, name, c.hashLabels(attributes)}
+			if owner, taken := owners[id]; !taken || m.scope < owner {
+				owners[id] = m.scope
+			}
+			claims = append(claims, claim{id, m.scope, attributes})
+		}
+	}
+	for _, p := range claims {
+		if p.scope != owners[p.series] && attributeText(p.attributes, scopeNameLabel) == "" {
+			p.attributes.PutStr(scopeNameLabel, p.scope)
+		}
+	}
+	return nil
+}
+
+// The memory for each metric of a request with several scopes, and for each data point of a contested metric.
+const scopedMetricBytes, scopedPointBytes = 160, 512
+
+func hasSeveralScopes(md pmetric.Metrics) bool {
+	var first string
+	seen := false
+	for _, rm := range md.ResourceMetrics().All() {
+		for _, sm := range rm.ScopeMetrics().All() {
+			if !seen {
+				first, seen = sm.Scope().Name(), true
+			} else if sm.Scope().Name() != first {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// contestedMetrics returns the metrics whose name occurs in several scopes of the request. Usually there are none.
+func (c *otlpConversion) contestedMetrics(md pmetric.Metrics, plain []plainQueue) ([]scopedMetric, error) {
+	scopes, isContested := map[string]string{}, map[string]bool{}
+	for m := range scopedMetrics(md, plain) {
+		name := c.scopedName(m.Metric).name
+		first, seen := scopes[name]
+		if !seen {
+			if err := c.decoder.charge(scopedMetricBytes); err != nil {
+				return nil, err
+			}
+			scopes[name] = m.scope
+		} else if first != m.scope {
+			isContested[name] = true
+		}
+	}
+	if len(isContested) == 0 {
+		return nil, nil
+	}
+	var contested []scopedMetric
+	for m := range scopedMetrics(md, plain) {
+		if isContested[c.scopedName(m.Metric).name] {
+			contested = append(contested, m)
+		}
+	}
+	return contested, nil
+}
+
+func scopedMetrics(md pmetric.Metrics, plain []plainQueue) iter.Seq[scopedMetric] {
+	return func(yield func(scopedMetric) bool) {
+		for i, rm := range md.ResourceMetrics().All() {
+			queue := plain[i]
+			for _, sm := range rm.ScopeMetrics().All() {
+				for _, m := range sm.Metrics().All() {
+					if !yield(scopedMetric{m, rm.Resource().Attributes(), sm.Scope().Name(), &queue[0]}) {
+						return
+					}
+					queue = queue[1:]
+				}
+			}
+		}
+	}
+}
+
+// scopedName names one series that all data points of a metric have. The others of a data point move with it.
+func (c *otlpConversion) scopedName(m pmetric.Metric) scopedName {
+	translated, _ := c.keys.translateMetric(prometheusremotewrite.TranslatorMetricFromOtelMetric(m))
+	id := scopedName{name: translated.name}
+	isClassicHistogram := m.Type() == pmetric.MetricTypeHistogram && !c.settings.ConvertHistogramsToNHCB
+	if isClassicHistogram || m.Type() == pmetric.MetricTypeSummary {
+		id.name = translated.countName
+	}
+	if c.settings.EnableTypeAndUnitLabels {
+		id.kind, id.unit = string(prometheusType(m)), translated.unit
+	}
+	return id
+}
+
+// hashLabels hashes the labels that attributes become, in any order.
+func (c *otlpConversion) hashLabels(attributes pcommon.Map) (sum uint64) {
+	for attribute, v := range attributes.All() {
+		name, _ := c.keys.translateAttribute(attribute) // The filter has checked it.
+		if value := v.AsString(); value != "" {
+			c.decoder.scratch = series.AppendKeyLabel(c.decoder.scratch[:0], name, value)
+			sum += series.FirstOf(c.decoder.scratch)
+		}
+	}
+	return sum
+}
+
+// pointAttributes yields the attributes of each data point of a metric.
+func pointAttributes(m pmetric.Metric) iter.Seq[pcommon.Map] {
+	switch m.Type() {
+	case pmetric.MetricTypeGauge:
+		return attributesOf(m.Gauge().DataPoints().All())
+	case pmetric.MetricTypeSum:
+		return attributesOf(m.Sum().DataPoints().All())
+	case pmetric.MetricTypeHistogram:
+		return attributesOf(m.Histogram().DataPoints().All())
+	case pmetric.MetricTypeExponentialHistogram:
+		return attributesOf(m.ExponentialHistogram().DataPoints().All())
+	default: // The filter has removed metrics without a type.
+		return attributesOf(m.Summary().DataPoints().All())
+	}
+}
+
+func attributesOf[P interface{ Attributes() pcommon.Map }](points iter.Seq2[int, P]) iter.Seq[pcommon.Map] {
+	return func(yield func(pcommon.Map) bool) {
+		for _, p := range points {
+			if !yield(p.Attributes()) {
+				return
+			}
+		}
+	}
+}

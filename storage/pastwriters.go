@@ -1,0 +1,219 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	promlabels "github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/budget"
+	"herringbone/storage/head"
+	"herringbone/storage/manifest"
+	"herringbone/storage/series"
+)
+
+// This file reads from stored samples which processes have written a series. Memory does not know that for a backlog, nor
+// for a series that this node may not have followed: after a restart, an idle period, a disconnection or a change of shards.
+//
+// A write does not fail with the read, because it must outlast an outage of the catalog or the bucket. Memory then decides alone.
+
+const (
+	// writerWindow is how far the read reaches around a point, in milliseconds. A process that keeps exporting has a sample
+	// within it, either in the plain series or in its diverted one.
+	writerWindow = series.DayMillis
+	// writerReadTimeout leaves a write time to respond before its sender gives up.
+	writerReadTimeout = 4 * time.Second
+)
+
+// pastWriters is what was read for one batch, with the points of the batch that have been placed since.
+type pastWriters struct {
+	epoch  uint64 // See head.WriterRecorder.Confirm.
+	series map[series.Identity]*writerHistory
+}
+
+// of returns nil if the series has no history yet.
+func (p *pastWriters) of(s *head.Series) *writerHistory { return p.series[s.Identity()] }
+
+// ensure returns the history of a series. If no samples were read, it begins with the stretch that the series remembers.
+func (p *pastWriters) ensure(s *head.Series) *writerHistory {
+	h := p.of(s)
+	if h == nil {
+		if p.series == nil {
+			p.series = map[series.Identity]*writerHistory{}
+		}
+		h = &writerHistory{}
+		p.series[s.Identity()] = h
+	}
+	if len(h.plain) == 0 {
+		start, from, to := s.LastStretch()
+		h.plain = append(h.plain, writerRun{start, from, to})
+	}
+	return h
+}
+
+// writerHistory has the samples of a plain series and of its diverted ones. A nil one is empty.
+type writerHistory struct{ plain, diverted []writerRun }
+
+// writerRun is consecutive samples with one start timestamp.
+type writerRun struct{ start, first, last int64 }
+
+func (h *writerHistory) addSample(start, t int64) {
+	if h == nil || !head.NamesProcess(start, t) {
+		return
+	}
+	if n := len(h.plain); n > 0 && h.plain[n-1].start == start {
+		run := &h.plain[n-1]
+		run.first, run.last = min(run.first, t), max(run.last, t)
+		return
+	}
+	h.plain = append(h.plain, writerRun{start, t, t})
+}
+
+func (h *writerHistory) addDiverted(start, t int64) {
+	if h != nil && !h.wasDiverted(start, t) {
+		h.diverted = append(h.diverted, writerRun{start, t, t})
+	}
+}
+
+// wasDiverted reports whether a process has a diverted sample at or before t.
+func (h *writerHistory) wasDiverted(start, t int64) bool {
+	return slices.ContainsFunc(h.diverted, func(run writerRun) bool { return run.start == start && run.first <= t })
+}
+
+// recordIn tells a series in memory about its last stretch.
+func (h *writerHistory) recordIn(s *head.Series, recorder *head.WriterRecorder) {
+	if h == nil {
+		return
+	}
+	for _, run := range h.plain {
+		recorder.Record(s, run.start, run.last)
+	}
+	if len(h.plain) > 0 {
+		return
+	}
+	// The process that has displaced the diverted ones is too long ago. One that is just younger keeps them where they are.
+	for _, run := range h.diverted {
+		younger := run.start + head.StartTolerance + 1
+		recorder.Record(s, younger, younger)
+	}
+}
+
+// placeBacklog places a point that is earlier than the last stretch. A retry goes where its first attempt went.
+func (h *writerHistory) placeBacklog(start, t int64) destination {
+	var followsYounger, overlapsOlder, precedesOwn bool
+	for _, run := range h.plain {
+		switch {
+		case head.StartedBefore(start, run.start):
+			followsYounger = followsYounger || t >= run.first
+		case head.StartedBefore(run.start, start):
+			overlapsOlder = overlapsOlder || !head.MayFollow(run.last, start, t)
+		case t < run.first:
+			precedesOwn = true
+		case t <= run.last:
+			return plainSeries
+		}
+	}
+	switch {
+	case h.wasDiverted(start, t):
+		return divertedSeries
+	case overlapsOlder && (precedesOwn || head.IsEarly(start, t)):
+		return earlySeries
+	case overlapsOlder, followsYounger:
+		return divertedSeries
+	}
+	return plainSeries
+}
+
+// readPastWriters reads the history of those checked series of a batch for which memory is not enough.
+func (s *Store) readPastWriters(ctx context.Context, t series.Tenant, b *series.Batch) pastWriters {
+	if !slices.ContainsFunc(b.Entries, func(e series.Entry) bool { return e.CheckedPoint != 0 }) {
+		return pastWriters{}
+	}
+	s.observeIndexGaps()
+	past := pastWriters{epoch: s.gaps.epoch()}
+	keys, q, hasBacklog := undecidedSeries(s.known.Tenant(t), b, past.epoch)
+	// The samples in memory are recorded already. So a process that has started since the last flush costs no read.
+	if len(keys) == 0 || !hasBacklog && !s.hasFilesIn(t, q.MinT, q.MaxT) {
+		return past
+	}
+	var selector series.Selector
+	var identifier series.Identifier
+	past.series = make(map[series.Identity]*writerHistory, len(keys))
+	for _, key := range keys {
+		selector.Add(key)
+		past.series[identifier.Identify(key).Identity] = &writerHistory{}
+	}
+	q.Matchers = selector.Matchers() // They also match the diverted series, which only have one more label.
+	if err := s.readHistories(ctx, t, q, past.series); err != nil {
+		s.metrics.writerReadFailures.Inc()
+		s.log.Debug("could not read which processes have written OTLP series without an ID", "tenant", t, "err", err)
+	}
+	return past
+}
+
+// undecidedSeries returns the keys of the checked entries that memory cannot place, and a query for the times that matter to them.
+func undecidedSeries(known *head.Index, b *series.Batch, epoch uint64) (keys [][]byte, q series.Query, hasBacklog bool) {
+	q = series.Query{MinT: math.MaxInt64, MaxT: math.MinInt64, Unsorted: true, AnyOrder: true}
+	samples, histograms := b.Samples, b.Histograms
+	for i := range b.Entries {
+		e := &b.Entries[i]
+		start, t := e.FirstTimes(samples, histograms)
+		samples, histograms = samples[e.Samples:], histograms[e.Histograms:]
+		if e.CheckedPoint == 0 || !head.NamesProcess(start, t) {
+			continue
+		}
+		s := known.Lookup(e.Key)
+		isBacklog := s != nil && s.Fit(start, t) == head.Backlog
+		if isConfirmed := s != nil && s.ConfirmedIn(epoch); isConfirmed && !isBacklog {
+			continue
+		}
+		keys, hasBacklog = append(keys, e.Key), hasBacklog || isBacklog
+		q.MinT, q.MaxT = min(q.MinT, max(start, t-writerWindow)), max(q.MaxT, t+writerWindow)
+	}
+	return keys, q, hasBacklog
+}
+
+func (s *Store) hasFilesIn(t series.Tenant, minT, maxT int64) bool {
+	return len(s.Snapshot().Files(t, manifest.Samples, minT, maxT)) > 0
+}
+
+func (s *Store) readHistories(ctx context.Context, t series.Tenant, q series.Query, into map[series.Identity]*writerHistory) (err error) {
+	memory := s.opts.QueryMemory.Open()
+	defer memory.Close()
+	memory.SetPriority(t, budget.Priority{Rule: true}) // Like an alert, a write must not wait for dashboards.
+	ctx, cancel := context.WithTimeout(budget.WithReservation(series.WithPartial(ctx), memory), writerReadTimeout)
+	defer cancel()
+	set, err := s.Select(ctx, t, q)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, set.Close()) }()
+	var key []byte
+	var samples series.Samples
+	for set.Next() {
+		ls := set.At().Labels()
+		start, isDiverted := series.ParseStartLabel(ls.Get(series.StartLabel))
+		if isDiverted {
+			ls = promlabels.NewBuilder(ls).Del(series.StartLabel).Labels()
+		}
+		key = series.AppendKey(key[:0], ls)
+		h := into[series.IdentityOf(key)]
+		if h == nil {
+			continue
+		}
+		if err := set.At().Read(&samples); err != nil {
+			return err
+		}
+		if isDiverted && samples.Len() > 0 {
+			h.diverted = append(h.diverted, writerRun{start, samples.Times[0], samples.Times[samples.Len()-1]})
+			continue
+		}
+		for i, at := range samples.Times {
+			h.addSample(samples.StartAt(i), at)
+		}
+	}
+	return set.Err()
+}
