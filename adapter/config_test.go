@@ -122,7 +122,7 @@ func TestCheckConfigCommand(t *testing.T) {
 		"no secret key":         {[]string{noSecretKey}, 0, "WARNING: open bucket: read bucket.secret_key_file"},
 		"no cluster files":      {[]string{noCertificates}, 0, "WARNING: configuration key cluster.cert_file"},
 		"connect needs secrets": {[]string{shared, "--connect"}, 1, "catalog.password_file"},
-		"backup without to":     {[]string{noBackup}, 0, "continuous backup is disabled: set backup.to"},
+		"backup without to":     {[]string{noBackup}, 1, "nothing would be backed up: set backup.to"},
 		"Prometheus' data":      {[]string{"--data.dir=" + prometheus}, 1, "data directory of a Prometheus"},
 		"no password":           {[]string{"--config.file=" + shared}, 0, "WARNING: read catalog.password_file"},
 		"exposed to nodes":      {[]string{"--config.file=" + exposed}, 1, "cluster.listen"},

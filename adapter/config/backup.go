@@ -51,6 +51,10 @@ func (b BucketConfig) at(url string) BucketConfig {
 var mistypedURL = regexp.MustCompile(`(?i)^\s*([a-z][a-z0-9]*[:;]+[/\\]|(s3|gs|gcs|azure|https?)(:|//))`)
 
 func (c Config) validateBackup() error {
+	// The defaults do not count, because "herringbone config" prints them.
+	if b, defaults := c.Backup, Default().Backup; b.To == "" && (b.Every != defaults.Every || b.Keep != defaults.Keep) {
+		return errors.New("backup.every or backup.keep is set, but nothing would be backed up: set backup.to, or remove the backup block")
+	}
 	if err := c.ValidateBackupLocation(); err != nil || c.Backup.To == "" {
 		return err
 	}
@@ -68,6 +72,8 @@ func (c Config) ValidateBackupLocation() error {
 		return nil
 	case b.Directory() && mistypedURL.MatchString(b.To):
 		return fmt.Errorf("backup.to: %q is not a valid URL: use s3://bucket/prefix, gs://bucket/prefix or azure://container/prefix, or put ./ before the name of a directory", b.To)
+	case strings.HasPrefix(b.To, "~"):
+		return fmt.Errorf("backup.to: ~ is not expanded in %q: use an absolute path. Earlier backups to that location are in ./%s", b.To, b.To)
 	case b.Directory():
 		return nil
 	}

@@ -1,6 +1,10 @@
 package config
 
-import "testing"
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
 
 func TestMistypedBackupURL(t *testing.T) {
 	for to, valid := range map[string]bool{
@@ -15,11 +19,17 @@ func TestMistypedBackupURL(t *testing.T) {
 	}
 }
 
-func TestBackupToATildePathWarns(t *testing.T) {
-	for to, warnings := range map[string]int{"~/backups": 1, "./~/backups": 0} {
-		c := Default()
-		if c.Backup.To = to; len(c.Warnings()) != warnings {
-			t.Errorf("%q: %q", to, c.Warnings())
+func TestBackupThatWouldBeLostIsRejected(t *testing.T) {
+	for text, want := range map[string]string{
+		"backup: {every: 5m}":                  "set backup.to",
+		"backup: {keep: 1y}":                   "set backup.to",
+		"backup: {to: ~/backups}":              "use an absolute path",
+		"backup: {to: ./~/backups, keep: 1y}":  "",
+		"backup: {every: 1m, keep: 30d}":       "",
+		"backup: {bucket: {region: eu-west1}}": "",
+	} {
+		if err := validateText(text); (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %q", text, err, want)
 		}
 	}
 }

@@ -25,6 +25,7 @@ var notEmpty = []string{
 	"collection.max_share",
 	"collection.grace",
 	"iceberg.hold",
+	"backup.to",
 	"backup.keep",
 	"rules.tenant",
 }

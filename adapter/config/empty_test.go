@@ -17,6 +17,7 @@ func TestEmptyValuesAreRejected(t *testing.T) {
 		"retention.max_share":               "retention: {max_share: }",
 		"collection.max_share":              "collection: {max_share: }",
 		"collection.grace":                  "collection: {grace: }",
+		"backup.to":                         "backup: {to: VALUE, keep: 30d}",
 		"backup.keep":                       "backup: {keep: }",
 	} {
 		for _, empty := range []string{"", "''", "null"} {

@@ -72,6 +72,9 @@ func (c Config) validateServices() error {
 	if err := errors.Join(c.Tenants.validate(), c.validateTokens(), c.validateOIDC(), c.Forward.validate()); err != nil {
 		return err
 	}
+	if err := c.validateRelabelling(); err != nil {
+		return err
+	}
 	if err := c.Tracing.validate(); err != nil {
 		return err
 	}

@@ -3,7 +3,6 @@ package config
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/relabel"
@@ -14,14 +13,8 @@ import (
 
 // Warnings describes settings that are valid but have no effect, or probably not the intended one.
 func (c Config) Warnings() (warnings []string) {
-	if b, defaults := c.Backup, Default().Backup; b.To == "" && (b.Every != defaults.Every || b.Keep != defaults.Keep) {
-		warnings = append(warnings, "backup.every or backup.keep is set, but continuous backup is disabled: set backup.to")
-	}
 	if b := c.Backup; b.To == "" && b.Bucket != nil && b.Bucket.URL != "" {
 		warnings = append(warnings, "backup.bucket.url has no effect, and continuous backup is disabled: set backup.to")
-	}
-	if strings.HasPrefix(c.Backup.To, "~") {
-		warnings = append(warnings, "~ is not expanded in backup.to, so the backup is in the working directory: use an absolute path")
 	}
 	for _, pattern := range c.RuleFiles {
 		if paths, err := spec.MatchFiles([]string{pattern}); err == nil && len(paths) == 0 {
