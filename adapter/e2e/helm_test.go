@@ -281,7 +281,15 @@ func TestHelmFailsClosed(t *testing.T) {
 			t.Errorf("%s: %v: %s", values, err, out)
 		}
 	}
-	if text, err := helmTemplate(t, "", "cluster.yaml", "secure.yaml"); err != nil || strings.Contains(text, `UNAUTHENTICATED, value: "true"`) {
+	for values, files := range map[string][]string{
+		"":                                 {"cluster.yaml", "secure.yaml"},
+		"config: {tenants: {mode: token}}": {"cluster.yaml"},
+	} {
+		if _, err := helmTemplate(t, values, files...); err == nil || !strings.Contains(err.Error(), "set clusterTLS.secret") {
+			t.Errorf("tokens beside an open cluster port, with %v and %q: got %v", files, values, err)
+		}
+	}
+	if text, err := helmTemplate(t, "clusterTLS: {allowInsecure: true}", "cluster.yaml", "secure.yaml"); err != nil || strings.Contains(text, `UNAUTHENTICATED, value: "true"`) {
 		t.Errorf("secure.yaml does not close cluster.yaml: %v", err)
 	}
 	for values, want := range map[string]string{
@@ -299,26 +307,26 @@ func TestHelmRejectsValues(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
 	for values, want := range map[string]string{
-		"{readers: 2, config: {cluster: {replicas: 3}}}":                                          "readers require config.catalog",
-		"{readers: 2, config: {catalog: {url: a}, bucket: {url: b}}}":                             "readers require config.cluster.replicas",
-		"{replicas: 3, config: {catalog: {url: a}, bucket: {url: b}, cluster: {insecure: true}}}": "config.cluster.replicas of at least 2",
-		"readerPools: {team-a: 2}":                                                                "readerPools requires config.cluster.replicas",
-		"readerPools: {Team_A: 2}":                                                                "Team_A",
-		"replicas: three":                                                                         "does not match pattern",
-		"tls: {secretName: s}":                                                                    "secretName",
-		"podLabels: {app.kubernetes.io/name: a}":                                                  "remove it from podLabels",
-		"config: {cluster: {replicas: 3, listen: '0.0.0.0:7946'}}":                                "port 9295",
-		"config: {postgres: {listen: '0.0.0.0'}}":                                                 "must end with a port number",
-		"args: [--web.external-url]":                                                              "needs a value",
-		"args: [--config.file=/a.yml]":                                                            "remove it from args",
-		"replicaCount: 3":                                                                         "replicaCount",
-		"insecure: 'False'":                                                                       "does not match pattern",
-		"grpc: {enabled: 'false'}":                                                                "want boolean",
-		"args: [--web.listen-address=0.0.0.0:8080]":                                               "port 9201",
-		"args: [--web.listen-address=127.0.0.1:9201]":                                             "port 9201",
-		"args: [--web.listen-address, '0.0.0.0:8080']":                                            "port 9201",
-		"{insecure: false, config: {cluster: {insecure: true}}}":                                  "set clusterTLS.secret",
-		"webConfig: {tls_server_config: {client_allowed_sans: [a]}}":                              "set probes.certFile",
+		"{readers: 2, config: {cluster: {replicas: 3}}}":               "readers require config.catalog",
+		"{readers: 2, config: {catalog: {url: a}, bucket: {url: b}}}":  "readers require config.cluster.replicas",
+		"{replicas: 3, config: {catalog: {url: a}, bucket: {url: b}}}": "config.cluster.replicas of at least 2",
+		"readerPools: {team-a: 2}":                                     "readerPools requires config.cluster.replicas",
+		"readerPools: {Team_A: 2}":                                     "Team_A",
+		"replicas: three":                                              "does not match pattern",
+		"tls: {secretName: s}":                                         "secretName",
+		"podLabels: {app.kubernetes.io/name: a}":                       "remove it from podLabels",
+		"config: {cluster: {replicas: 3, listen: '0.0.0.0:7946'}}":     "port 9295",
+		"config: {postgres: {listen: '0.0.0.0'}}":                      "must end with a port number",
+		"args: [--web.external-url]":                                   "needs a value",
+		"args: [--config.file=/a.yml]":                                 "remove it from args",
+		"replicaCount: 3":                                              "replicaCount",
+		"insecure: 'False'":                                            "does not match pattern",
+		"grpc: {enabled: 'false'}":                                     "want boolean",
+		"args: [--web.listen-address=0.0.0.0:8080]":                    "port 9201",
+		"args: [--web.listen-address=127.0.0.1:9201]":                  "port 9201",
+		"args: [--web.listen-address, '0.0.0.0:8080']":                 "port 9201",
+		"{insecure: false, config: {cluster: {insecure: true}}}":       "set clusterTLS.secret",
+		"webConfig: {tls_server_config: {client_allowed_sans: [a]}}":   "set probes.certFile",
 		"extraEnv: [{name: HERRINGBONE_WEB_ROUTE_PREFIX, valueFrom: {fieldRef: {fieldPath: a}}}]": "not valueFrom",
 
 		"migration: {enabled: true}":                        "requires nodeNames",
@@ -430,6 +438,7 @@ func TestHelmClusterPortAndProbeCertificate(t *testing.T) {
 	t.Parallel()
 	text, err := helmTemplate(t, `
 config: {cluster: {listen: ""}}
+clusterTLS: {allowInsecure: true}
 webConfig: {tls_server_config: {client_auth_type: VerifyClientCertIfGiven, client_allowed_sans: [a]}}
 probes: {certFile: /a.crt, keyFile: /a.key}
 `, "cluster.yaml", "secure.yaml")

@@ -193,7 +193,12 @@ func TestKubernetes(t *testing.T) {
 	if err := os.WriteFile(password, []byte("x"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	checked := newNode(t, strings.ReplaceAll(string(config), "/etc/herringbone/secret/postgres-password", password))
+	unedited := strings.ReplaceAll(string(config), "/etc/herringbone/secret/postgres-password", password)
+	out, err := exec.CommandContext(t.Context(), adapterBinary, "check-config", "--config.file="+newNode(t, unedited).config).CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "without certificates") {
+		t.Errorf("adapter.yml opens the cluster port without being edited: %v\n%s", err, out)
+	}
+	checked := newNode(t, strings.Replace(unedited, "# insecure: true", "insecure: true", 1))
 	for _, roles := range []string{"ingest,query,compact", "query"} {
 		out, err := exec.CommandContext(t.Context(), adapterBinary, "check-config", "--config.file="+checked.config, "--roles="+roles).CombinedOutput()
 		if err != nil {

@@ -18,5 +18,5 @@ config:
     replicas: 3
     listen: 0.0.0.0:9295
     # Disables TLS between nodes. The NetworkPolicy restricts this port to the pods of this release.
-    # If your network plugin does not enforce network policies, set clusterTLS.secret instead.
+    # Once you add tokens, the chart requires clusterTLS.secret or clusterTLS.allowInsecure.
     insecure: true

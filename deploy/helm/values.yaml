@@ -97,10 +97,13 @@ clusterTLS:
   # authentication, and for the name *.RELEASE-nodes.NAMESPACE.svc.CLUSTER_DOMAIN.
   # After you set or remove this in a running cluster, restart all nodes together: see docs/operating/kubernetes.md.
   secret: ""
+  # Allows config.cluster.insecure although clients must authenticate. Only the NetworkPolicy then keeps other pods
+  # from reading and writing all data through the cluster port, so check that your network plugin enforces it.
+  allowInsecure: false
 
 # If true, nodes can run without TLS and authentication, so that anyone who can reach the Services can
 # read and write all data. Otherwise, the chart requires TLS, and a node refuses to start without authentication.
-# Setting it to false also rejects config.cluster.insecure, and declares that your own web configuration file enables TLS.
+# Setting it to false also declares that your own web configuration file enables TLS.
 insecure: null
 
 # Additional command-line flags, such as --web.enable-admin-api. The probes,

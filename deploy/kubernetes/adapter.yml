@@ -12,6 +12,11 @@ bucket:
 cluster:
   replicas: 3
   listen: 0.0.0.0:9295
-  # Disables TLS between nodes. The NetworkPolicy in nodes.yaml restricts this port to Herringbone pods.
-  # If your network plugin does not enforce network policies, use certificates instead.
-  insecure: true
+  # The nodes do not start until you choose one of these.
+  # Either mount certificates for mutual TLS between nodes:
+  # cert_file: /etc/herringbone/cluster-tls/tls.crt
+  # key_file: /etc/herringbone/cluster-tls/tls.key
+  # ca_file: /etc/herringbone/cluster-tls/ca.crt
+  # Or rely on the NetworkPolicy in nodes.yaml. Unless your network plugin enforces it, any pod can
+  # then read and write all data through this port, without a token:
+  # insecure: true

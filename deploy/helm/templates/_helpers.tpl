@@ -106,8 +106,9 @@ matchExpressions:
 {{- $files := dict "cert_file" (print $dir "tls.crt") "key_file" (print $dir "tls.key") "ca_file" (print $dir "ca.crt") }}
 {{- $_ := set $config "cluster" (merge $files (omit ($config.cluster | default dict) "insecure")) }}
 {{- end }}
-{{- if and ($config.cluster).insecure (eq (toString .Values.insecure) "false") }}
-{{- fail "insecure is false, but config.cluster.insecure leaves the cluster port without TLS and authentication; set clusterTLS.secret" }}
+{{- $isOpen := and (eq (toString .Values.insecure) "true") (ne (toString ($config.tenants).mode) "token") (not $config.tokens) }}
+{{- if and ($config.cluster).insecure (not $isOpen) (not (.Values.clusterTLS).allowInsecure) }}
+{{- fail "clients must authenticate, but config.cluster.insecure lets anyone who can reach the cluster port read and write all data; set clusterTLS.secret, or clusterTLS.allowInsecure=true if your network plugin enforces the NetworkPolicy" }}
 {{- end }}
 {{- if eq (toString ($config.tenants).mode) "false" }}
 {{- /* Helm reads an unquoted off as false. */}}
