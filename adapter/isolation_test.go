@@ -218,6 +218,7 @@ func TestUnknownHostIsRejected(t *testing.T) {
 		exchange{"POST /api/v1/sql", rebound, 400, remedy},
 		exchange{readOrders, withoutOrigin, 400, remedy},
 		exchange{"GET /", withoutOrigin, 400, remedy},
+		exchange{readOrders, []string{"Host", "pagelocalhost"}, 400, remedy},
 		exchange{readOrders, []string{"Host", "localhost.page.example"}, 400, remedy},
 		exchange{readOrders, []string{"Host", "host.docker.internal.page.example"}, 400, remedy},
 		exchange{readOrders, []string{"Host", "127.0.0.1.page.example"}, 400, remedy},
@@ -226,7 +227,7 @@ func TestUnknownHostIsRejected(t *testing.T) {
 		exchange{"GET /-/ready", withoutOrigin, 200, ""},
 		exchange{"GET /ping", withoutOrigin, 204, ""},
 	)
-	for _, host := range []string{"localhost", "LocalHost.:8080", "[::1]:9201", "[::1]", "192.0.2.1", machine + ":9201", "host.docker.internal:9201", "host.containers.internal"} {
+	for _, host := range []string{"localhost", "LocalHost.:8080", "app.localhost:9201", "[::1]:9201", "[::1]", "192.0.2.1", machine + ":9201", "host.docker.internal:9201", "host.containers.internal"} {
 		p.wantExchanges(t, exchange{readOrders, []string{"Host", host}, 200, someOrders})
 	}
 	p.stop(t)

@@ -47,7 +47,8 @@ func (n *node) checkHost(location server.Location, next http.Handler) http.Handl
 func mayBeRebound(req *http.Request, own []string) bool {
 	name := hostName(req.Host)
 	_, err := netip.ParseAddr(name)
-	isOwn := name == "" || err == nil || slices.Contains(own, name)
+	// Browsers resolve all names below localhost to loopback themselves.
+	isOwn := name == "" || err == nil || slices.Contains(own, name) || strings.HasSuffix(name, ".localhost")
 	// Browsers send Origin with every POST, so writers behind a proxy need no setting.
 	notFromBrowser := req.Method == http.MethodPost && req.Header.Get("Origin") == ""
 	return !isOwn && !notFromBrowser && !slices.Contains(healthPaths, canonicalPath(req.URL.Path))
