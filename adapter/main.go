@@ -19,6 +19,7 @@ import (
 
 	"herringbone/adapter/config"
 	"herringbone/adapter/node"
+	"herringbone/adapter/terminal"
 	"herringbone/sql/worker"
 )
 
@@ -57,7 +58,7 @@ func execute(args []string, stdout, stderr io.Writer) int {
 	case err == nil:
 		return 0
 	case !errors.Is(err, errReported):
-		fmt.Fprintf(stderr, "herringbone: %v\n", err)
+		fmt.Fprintln(stderr, "herringbone:", terminal.Escape(err.Error()))
 	}
 	return 1
 }

@@ -28,6 +28,10 @@ func TestSQLCommand(t *testing.T) {
 	if code != 1 || !strings.Contains(out, "syntax error") {
 		t.Errorf("%d %s", code, out)
 	}
+	out, code = runAdapter("sql", "--url="+n.url, "SELECT (chr(27) || '[2J')::int")
+	if code != 1 || !strings.Contains(out, `\x1b[2J`) || strings.Contains(out, "\x1b") {
+		t.Errorf("an error that quotes an escape sequence: %d %q", code, out)
+	}
 	out, code = runAdapter("sql", "--url=http://127.0.0.1:1", "SELECT 1")
 	if code != 1 || !strings.Contains(out, "127.0.0.1:1") {
 		t.Errorf("%d %s", code, out)

@@ -239,7 +239,16 @@ func (s *session) command(ctx context.Context, line string) error {
 
 // tell says something about the shell itself, apart from results.
 func (s *session) tell(format string, args ...any) {
-	fmt.Fprintf(s.opts.Err, format+"\n", args...)
+	fmt.Fprintln(s.opts.Err, Escape(fmt.Sprintf(format, args...)))
+}
+
+// Escape makes a message safe to print, and keeps its lines. Errors can quote label values, which any writer chooses.
+func Escape(message string) string {
+	lines := strings.Split(message, "\n")
+	for i, line := range lines {
+		lines[i] = visible(line)
+	}
+	return strings.Join(lines, "\n")
 }
 
 func onOff(b bool) string {

@@ -88,6 +88,15 @@ func (n *node) serve(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+func TestMessagesAreEscaped(t *testing.T) {
+	var out strings.Builder
+	s := &session{opts: Options{Err: &out}}
+	s.tell("error: %v", errors.New("cannot convert '\x1b]0;a\a\r'\nSELECT é\n       ^"))
+	if want := `error: cannot convert '\x1b]0;a\a\r'` + "\nSELECT é\n       ^\n"; out.String() != want {
+		t.Errorf("got %q, want %q", out.String(), want)
+	}
+}
+
 // answer writes two batches; between runs between them.
 func (n *node) answer(w http.ResponseWriter, r *http.Request, q question, between func()) {
 	f, err := format.Parse(q.Format)
