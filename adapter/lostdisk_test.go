@@ -3,11 +3,15 @@ package main
 import (
 	"io/fs"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"herringbone/adapter/datadir"
+	"herringbone/storage/catalog"
 )
 
 func TestWritersRetryAfterALostDisk(t *testing.T) {
@@ -59,6 +63,36 @@ func TestWritersRetryAfterALostDisk(t *testing.T) {
 		wantWrite(p, "unknown", want, "token")
 		p.kill(t)
 	}
+}
+
+func TestCatalogLostBeforeTheFirstStartAfterARestore(t *testing.T) {
+	t.Parallel()
+	dir, data, restored := t.TempDir(), t.TempDir(), t.TempDir()
+	p := startNode(t, data, "--self-monitoring=false", "--web.enable-admin-api")
+	at := time.Now()
+	push(t, p.url, 2, at.Add(-time.Minute))
+	for _, path := range []string{"/-/flush", "/api/v1/admin/tsdb/delete_series?match[]=" + url.QueryEscape(`pushed{i="1"}`)} {
+		res, err := http.Post(p.url+path, "", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if code, body := readAnswer(t, res); code != http.StatusNoContent {
+			t.Fatalf("%s: %d %s", path, code, body)
+		}
+	}
+	wantOutput(t, 0, "", "backup", "create", "--to="+dir, "--url="+p.url)
+	p.stop(t)
+
+	wantOutput(t, 0, "Restored", "restore", "--from="+dir, "--to="+restored)
+	if err := catalog.MoveSQLite(filepath.Join(restored, datadir.CatalogName), ""); err != nil {
+		t.Fatal(err)
+	}
+	wantOutput(t, 0, "Recovered the catalog from the log", "catalog", "rebuild", "--data.dir="+restored)
+	p = startNode(t, restored, "--self-monitoring=false")
+	if got := query(t, p.url, allPushed, at); len(got) != 1 {
+		t.Errorf("one of two series was deleted, but the store has %v", got)
+	}
+	p.stop(t)
 }
 
 func TestRestoreWarnsOfAnUnwritableBackup(t *testing.T) {

@@ -3,6 +3,7 @@ package offline
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 
 	"herringbone/adapter/config"
@@ -60,7 +61,14 @@ func Restore(ctx context.Context, cfg config.Config, dir string, s *backup.Snaps
 		}
 		return installCatalog(ctx, cfg, dir, path, storage.DefaultOptions().Node)
 	}
-	return s.Restore(ctx, t)
+	if r, err = s.Restore(ctx, t); err != nil {
+		return r, err
+	}
+	// Until the bucket has a log, a lost catalog would be rebuilt from the files alone, without deletes, tenants and tokens.
+	if err := Run(ctx, cfg, dir, datadir.Recover, func(d *datadir.Dir) error { return d.Catalog.Checkpoint(ctx) }); err != nil {
+		return r, fmt.Errorf("the store was restored, but its bucket has no copy of the catalog until you start a node: %w", err)
+	}
+	return r, nil
 }
 
 // installCatalog makes the SQLite database at path the configured catalog, and removes the file. In PostgreSQL, the
