@@ -29,6 +29,8 @@ import (
 // Only runs that are at most a day apart show that a day has passed. Offline commands are further apart, so one of them tells its
 // user when to run it again if the clock is right, and that second run counts as a confirmation.
 //
+// A node that is used less than daily never finishes a wait, so a start in the wait moves the recorded time; see resumed.
+//
 // After a step back, either clock may be the right one. Writes need the later time, so that no sample is lost as being in the future.
 // Work by age needs the earlier one, so that a return to the later clock is a jump: that may be the wrong one coming back.
 
@@ -165,6 +167,18 @@ func (c clockRecord) next(now time.Time, all jumps) clockRecord {
 	return c
 }
 
+// resumed returns the record for a node that starts over a day after the last run of a wait. The wait begins again, but the recorded
+// time advances by the length of the stop, and at most to that run.
+//
+// One wrong step cannot make that time too late. If the step came before the last run, the stop has really taken that long.
+// If it came afterwards, that run had the right time.
+func (c clockRecord) resumed(now time.Time) clockRecord {
+	if stop := now.Sub(time.UnixMilli(c.LastRun)); c.LastRun > c.Time && stop > c.maxLead() {
+		c.Time = min(c.LastRun, c.Time+stop.Milliseconds())
+	}
+	return c
+}
+
 // nextOffline is next for an offline command.
 func (c clockRecord) nextOffline(now time.Time, all jumps) clockRecord {
 	if isSecondRun := c.LastRun == 0 && now.Sub(time.UnixMilli(c.AheadSince)) <= offlineClockWait; isSecondRun {
@@ -270,10 +284,12 @@ func (m *Manager) recordClockWhilePaused(ctx context.Context, now time.Time) err
 	return err
 }
 
+func (t *tunable) isOffline() bool { return t.RetentionTemporary || t.RetentionConfirmed }
+
 // nextClock is clockRecord.next for a leader with these settings.
 func (t *tunable) nextClock(c clockRecord, now time.Time, all jumps) clockRecord {
 	var next clockRecord
-	if isOffline := t.RetentionTemporary || t.RetentionConfirmed; isOffline {
+	if t.isOffline() {
 		next = c.nextOffline(now, all)
 	} else {
 		next = c.next(now, all)
@@ -301,6 +317,10 @@ func (r *retentionRun) checkClock(ctx context.Context) (err error) {
 		case r.clockConfirmed:
 			return clockRecord{Time: r.now.UnixMilli(), Pause: c.Pause, Guard: &guardRecord{}}
 		case r.leads:
+			if !r.manager.hasLed && !r.isOffline() { // While a node runs, a second step is a jump, and no stop.
+				c = c.resumed(r.now)
+			}
+			r.manager.hasLed = true
 			return r.nextClock(c, r.now, r.jumps)
 		}
 		return c

@@ -54,6 +54,29 @@ func TestJumpOfDaysExpiresNothing(t *testing.T) {
 	}
 }
 
+func TestNodeThatIsUsedLessThanDailyExpiresData(t *testing.T) {
+	keepAMonth := func(o *Options) { o.DefaultKeep = 30 * plan.WholeDay }
+	for name, c := range map[string]struct {
+		stops []time.Duration
+		left  []int // Files after each.
+	}{
+		"every four days":       {[]time.Duration{4 * plan.WholeDay, 4 * plan.WholeDay, 30 * plan.WholeDay, 30 * plan.WholeDay}, []int{2, 1, 1, 0}},
+		"a jump, and then away": {[]time.Duration{3650 * plan.WholeDay, 4 * plan.WholeDay}, []int{2, 1}},
+		"away, and then a jump": {[]time.Duration{4 * plan.WholeDay, 3650 * plan.WholeDay}, []int{2, 1}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			y := newClockNode(t, 10*time.Minute)
+			for i, stop := range c.stops {
+				y.rebuild(keepAMonth)
+				if wait := y.step(stop); len(y.live()) != c.left[i] {
+					t.Fatalf("after stop %d, %d files are left, want %d; the status has %+v", i+1, len(y.live()), c.left[i], wait)
+				}
+				y.step(10 * time.Minute)
+			}
+		})
+	}
+}
+
 func TestWritesFollowTheClockBackAfterADay(t *testing.T) {
 	for name, end := range map[string]func(y *testNode, wait ChangeRecord){
 		"waited": func(y *testNode, _ ChangeRecord) { y.step(time.Hour) },

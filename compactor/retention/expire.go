@@ -179,7 +179,8 @@ func (r *retentionRun) expireByAge(ctx context.Context, t series.Tenant, list pe
 	policy := list.policy(r.configured.of(t).Rules)
 	var blocked error
 	// Longer periods move their cutoffs back even while the clock waits, or compaction would remove what they now retain.
-	waits := r.clockWaits() && list.String() == r.previous.of(t).Periods.String()
+	// If this run has advanced the recorded time, samples expire up to that.
+	waits := r.clockWaits() && r.clock.Time == r.clockBefore.Time && list.String() == r.previous.of(t).Periods.String()
 	err := r.manager.applyExpiry(ctx, t, list.String(), func(s *manifest.Snapshot) plan.Expiry {
 		if waits {
 			blocked = policy.Expiry(s, t, r.now, guard).Refused

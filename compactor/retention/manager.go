@@ -24,7 +24,8 @@ type Manager struct {
 
 	requests  chan struct{}                  // See Requests. It has a buffer of one.
 	runWanted atomic.Bool                    // No run has started since the last RequestRun.
-	expiring  sync.Mutex                     // Held throughout a retention run. Guards flushErr and lastState.
+	expiring  sync.Mutex                     // Held throughout a retention run. Guards hasLed, flushErr and lastState.
+	hasLed    bool                           // A run of this process has checked the clock as the leader.
 	flushErr  error                          // Of retentionRun.flush in this interval.
 	lastState retentionState                 // After the last run, even if RetentionTemporary kept it out of the catalog.
 	accepted  atomic.Pointer[acceptedRecord] // As last read or written; nil before that.
