@@ -98,9 +98,11 @@ func (s *tenantSummary) addTables(dec *record.Decoder, t series.Tenant, rec []by
 		}
 	}
 	defined, err := dec.Series(rec, nil)
+	added := newNames{}
 	for _, d := range defined {
-		s.tables.add(t, d.Labels)
+		s.tables.look(d.Labels, added)
 	}
+	s.tables.add(t, added)
 	return err
 }
 

@@ -53,10 +53,10 @@ func (x *tableIndex) of(metric string) (t manifest.Table, ok bool) {
 func (x *tableIndex) update(tenant series.Tenant, all []*Chunks, kinds *notedKinds) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	waiting := x.waiting[:0]
+	waiting, added := x.waiting[:0], newNames{}
 	look := func(ms *Chunks) {
 		if _, _, ok := ms.TimeRange(); ok {
-			x.add(tenant, ms.Labels())
+			x.look(ms.Labels(), added)
 		} else {
 			waiting = append(waiting, ms)
 		}
@@ -69,42 +69,47 @@ func (x *tableIndex) update(tenant series.Tenant, all []*Chunks, kinds *notedKin
 	}
 	clear(x.waiting[min(len(waiting), len(x.waiting)):])
 	x.waiting = waiting
+	x.add(tenant, added)
 	x.addKinds(kinds)
 }
 
-// add puts the labels of a series to its table. Tables that were handed out are
-// not changed.
-func (x *tableIndex) add(tenant series.Tenant, ls promlabels.Labels) {
-	metric := ls.Get(promlabels.MetricName)
-	t := x.tables[metric]
-	if t != nil && has(t.Labels, ls) {
-		return
-	}
-	one := manifest.Table{Tenant: tenant, Metric: strings.Clone(metric)}
-	ls.Range(func(l promlabels.Label) {
-		if l.Name != promlabels.MetricName {
-			one.Labels = append(one.Labels, strings.Clone(l.Name))
-		}
-	})
-	if t != nil {
-		one = t.Union(&one)
-	}
-	x.put(&one)
-}
+// newNames has, by metric, the label names that its table lacks. They are merged once per update, because a table that was
+// handed out is never changed, and so each merge copies all names.
+type newNames map[string]map[string]bool
 
-// has reports whether names holds all label names of ls. Both are sorted.
-func has(names []string, ls promlabels.Labels) bool {
-	all := true
+// look adds to added what the tables lack for a series.
+func (x *tableIndex) look(ls promlabels.Labels, added newNames) {
+	metric := ls.Get(promlabels.MetricName)
+	var known []string
+	if t := x.tables[metric]; t != nil {
+		known = t.Labels
+	} else if added[metric] == nil {
+		added[metric] = map[string]bool{} // It gets a table even without labels.
+	}
 	ls.Range(func(l promlabels.Label) {
-		if !all || l.Name == promlabels.MetricName {
+		if _, found := slices.BinarySearch(known, l.Name); found || l.Name == promlabels.MetricName {
 			return
 		}
-		for len(names) > 0 && names[0] < l.Name {
-			names = names[1:]
+		if added[metric] == nil {
+			added[metric] = map[string]bool{}
 		}
-		all = len(names) > 0 && names[0] == l.Name
+		added[metric][l.Name] = true
 	})
-	return all
+}
+
+// add merges new names into their tables.
+func (x *tableIndex) add(tenant series.Tenant, added newNames) {
+	for metric, names := range added {
+		t := manifest.Table{Tenant: tenant, Metric: strings.Clone(metric)}
+		for name := range names {
+			t.Labels = append(t.Labels, strings.Clone(name))
+		}
+		slices.Sort(t.Labels)
+		if known := x.tables[metric]; known != nil {
+			t = known.Union(&t)
+		}
+		x.put(&t)
+	}
 }
 
 // addKinds applies what series have noted.

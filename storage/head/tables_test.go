@@ -16,10 +16,32 @@ func TestEarlyKindIsKept(t *testing.T) {
 	var kinds notedKinds
 	kinds.note("a", kindHistogram)
 	x.addKinds(&kinds)
-	x.add(series.DefaultTenant, promlabels.FromStrings("__name__", "a"))
+	x.add(series.DefaultTenant, newNames{"a": nil})
 	x.addKinds(&kinds)
 	if a := x.tables["a"]; a == nil || !a.Histograms || a.Starts {
 		t.Errorf("%+v", a)
+	}
+}
+
+// An application can put an ID into a label's name. Copying a table's names for each new one would be quadratic.
+func TestNewLabelNamesAreMergedOnce(t *testing.T) {
+	const count = 2000
+	var x tableIndex
+	x.add(series.DefaultTenant, newNames{"m": {"job": true}})
+	handedOut, _ := x.of("m")
+	want, added := []string{"job"}, newNames{}
+	for i := range count {
+		name := fmt.Sprint("id_", i)
+		x.look(promlabels.FromStrings("__name__", "m", name, "a", "job", "b"), added)
+		want = append(want, name)
+	}
+	if unmerged, _ := x.of("m"); len(unmerged.Labels) != 1 || len(added["m"]) != count {
+		t.Errorf("before the merge, the table has %d names, and %d are new", len(unmerged.Labels), len(added["m"]))
+	}
+	x.add(series.DefaultTenant, added)
+	slices.Sort(want)
+	if got, _ := x.of("m"); !slices.Equal(got.Labels, want) || !slices.Equal(handedOut.Labels, []string{"job"}) {
+		t.Errorf("the table has %d names, want %d; the earlier one has %q", len(got.Labels), len(want), handedOut.Labels)
 	}
 }
 
