@@ -147,6 +147,7 @@ func (q *querier) query(hints *storage.SelectHints, matchers []*labels.Matcher) 
 	}
 	query.Limit = hints.Limit
 	query.NoSamples = hints.Func == "series" // How web/api/v1 says that labels are enough.
+	query.Exact = query.NoSamples            // Such a list is also the preview of a delete.
 	return query
 }
 

@@ -29,7 +29,7 @@ func TestHintsNarrowTheQuery(t *testing.T) {
 		"inside":                  {&storage.SelectHints{Start: 120, End: 180}, series.Query{Unsorted: true, MinT: 120, MaxT: 180}},
 		"wider":                   {&storage.SelectHints{Start: 0, End: 500}, series.Query{Unsorted: true, MinT: 100, MaxT: 200}},
 		"empty, as a client's":    {&storage.SelectHints{}, series.Query{Unsorted: true, MinT: 100, MaxT: 200}},
-		"labels only, with limit": {&storage.SelectHints{Start: 100, End: 200, Func: "series", Limit: 7}, series.Query{Unsorted: true, MinT: 100, MaxT: 200, Limit: 7, NoSamples: true}},
+		"labels only, with limit": {&storage.SelectHints{Start: 100, End: 200, Func: "series", Limit: 7}, series.Query{Unsorted: true, MinT: 100, MaxT: 200, Limit: 7, NoSamples: true, Exact: true}},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {

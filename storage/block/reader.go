@@ -254,7 +254,7 @@ func (r *Ref) narrowedGroups(wanted series.TimeRange) []Group {
 	for to < len(x.Groups) && x.Groups[to].FirstRow < endRow {
 		g := &x.Groups[to]
 		to++
-		if isShared := g.FirstRow < r.FirstRow || g.FirstRow+int64(g.Rows) > endRow; isShared {
+		if r.shares(g) {
 			continue
 		}
 		if g.MinT <= wanted.MinT {
@@ -265,6 +265,22 @@ func (r *Ref) narrowedGroups(wanted series.TimeRange) []Group {
 		}
 	}
 	return x.Groups[from:to]
+}
+
+// PageBounds yields times of rows of the series that the index has: the bounds of its unshared page groups that meet minT … maxT.
+func (r *Ref) PageBounds(minT, maxT int64) iter.Seq[int64] {
+	return func(yield func(int64) bool) {
+		for g := range r.groups(minT, maxT) {
+			if !r.shares(g) && (!yield(g.MinT) || !yield(g.MaxT)) {
+				return
+			}
+		}
+	}
+}
+
+// shares reports whether a page group has rows of another series.
+func (r *Ref) shares(g *Group) bool {
+	return g.FirstRow < r.FirstRow || g.FirstRow+int64(g.Rows) > r.FirstRow+r.Rows
 }
 
 // bucketGroups is groups for the buckets that end in minEnd … maxEnd.
@@ -305,16 +321,37 @@ func (s *Scan) Read(ref Ref, dst *series.Samples) error {
 	if r := ref.index().readable; r != nil && (s.minT < r.MinT || s.maxT > r.MaxT) {
 		return errBeyondLookup
 	}
-	end := ref.FirstRow + ref.Rows
 	for group := range ref.groups(s.minT, s.maxT) {
-		from := max(ref.FirstRow-group.FirstRow, 0)
-		to := min(end-group.FirstRow, int64(group.Rows))
-		if err := s.pages.Append(dst, group, int(from), int(to), ref.MinT, s.minT, s.maxT); err != nil {
-			return fmt.Errorf("read samples: %w", err)
+		if err := s.appendGroup(&ref, group, dst); err != nil {
+			return err
 		}
 	}
 	s.pages.pause()
 	return nil
+}
+
+func (s *Scan) appendGroup(ref *Ref, group *Group, dst *series.Samples) error {
+	from := max(ref.FirstRow-group.FirstRow, 0)
+	to := min(ref.FirstRow+ref.Rows-group.FirstRow, int64(group.Rows))
+	if err := s.pages.Append(dst, group, int(from), int(to), ref.MinT, s.minT, s.maxT); err != nil {
+		return fmt.Errorf("read samples: %w", err)
+	}
+	return nil
+}
+
+// Holds reports whether a series from File.Match has a sample in the range that its mask does not hide. It holds one page group at a time.
+func (s *Scan) Holds(ref Ref, mask manifest.Mask) (bool, error) {
+	var part series.Samples
+	for group := range ref.groups(s.minT, s.maxT) {
+		part.Reset()
+		if err := s.appendGroup(&ref, group, &part); err != nil {
+			return false, err
+		}
+		if mask.Cut(&part); part.Len() > 0 {
+			return true, nil
+		}
+	}
+	return false, nil
 }
 
 // Prefetch says that the given series will be read, in the order of Select, so

@@ -75,15 +75,7 @@ func (r *Reader) tells(ctx context.Context, snapshot *manifest.Snapshot, f *mani
 		if found {
 			return false
 		}
-		readErr = scan.Read(ref, func(a *aggregate.Buckets) {
-			if mask != nil {
-				a = unhidden(a, mask)
-			}
-			for i := range a.Len() {
-				first, last := a.Times(i)
-				found = found || first <= q.MaxT && last >= q.MinT
-			}
-		})
+		found, readErr = holdsAggregate(scan, ref, mask, q)
 		return !found && readErr == nil
 	})
 	return found, errors.Join(err, readErr)

@@ -135,9 +135,13 @@ func meetsInAny(generations []*head.Tenant, s *head.Series, q *series.Query) boo
 		if m == nil {
 			return false
 		}
-		ms := m.Series(s)
-		return ms != nil && ms.Meets(q.MinT, q.MaxT)
+		return isHit(m.Series(s), q)
 	})
+}
+
+// isHit reports whether a query finds the samples that a series has in one generation, which may be nil.
+func isHit(ms *head.Chunks, q *series.Query) bool {
+	return ms != nil && ms.Meets(q.MinT, q.MaxT) && (!q.Exact || ms.Holds(q.MinT, q.MaxT))
 }
 
 // presort sorts the series if the index knows their order, or if joinHits will not sort them.
@@ -178,7 +182,7 @@ func hitsIn(ctx context.Context, generations []*head.Tenant, found []*head.Serie
 			if m == nil {
 				continue
 			}
-			if ms := m.Series(s); ms != nil && ms.Meets(q.MinT, q.MaxT) {
+			if ms := m.Series(s); isHit(ms, &q) {
 				if err := list.add(ctx, hit{order: int32(i), memory: ms}); err != nil {
 					return nil, fmt.Errorf("match series in memory: %w", err)
 				}

@@ -21,7 +21,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// Select implements series.Source. It finds series by indexes alone; samples are
+// Select implements series.Source. Unless q.Exact is set, it finds series by indexes alone; samples are
 // read when Series.Read asks for them.
 func (r *Reader) Select(ctx context.Context, t series.Tenant, q series.Query) (series.Set, error) {
 	set := &seriesSet{files: r.files, query: q, trace: series.TraceOf(ctx).Begin(q)}
@@ -231,8 +231,13 @@ func (s *seriesSet) openFile(ctx context.Context, f *manifest.File, spanned bool
 }
 
 // findIn returns the matching series of an open file, which is number order of the set.
-func (s *seriesSet) findIn(ctx context.Context, f *fileScan, mask manifest.Mask, order int32, pool *block.LabelPool) ([]hit, error) {
-	found, err := f.open.WithMask(mask).Find(ctx, &s.query, pool)
+func (s *seriesSet) findIn(ctx context.Context, f *fileScan, mask manifest.Mask, order int32, pool *block.LabelPool) (_ []hit, err error) {
+	var found []block.Entry
+	if s.query.Exact {
+		found, err = s.findExactly(ctx, f.open, mask, pool)
+	} else {
+		found, err = f.open.WithMask(mask).Find(ctx, &s.query, pool)
+	}
 	if err != nil {
 		return nil, err
 	}

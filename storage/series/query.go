@@ -34,6 +34,9 @@ type Query struct {
 	Presence int64
 	// NoSamples: only labels are wanted; Series.Read will not be called.
 	NoSamples bool
+	// Exact makes a Select with NoSamples leave out the series that have no sample in the range. A staleness marker counts as one,
+	// and downsampled data counts from the first to the last sample of each interval. It reads rows only where indexes cannot tell.
+	Exact bool
 }
 
 // Source answers reads. All methods may be called from any goroutine; each
@@ -44,7 +47,7 @@ type Query struct {
 // it, never a shorter answer.
 type Source interface {
 	// Select returns the matching series that have samples in the range as far
-	// as indexes tell; a returned series may turn out to be empty. The caller
+	// as indexes tell; a returned series may turn out to be empty, unless q.Exact is set. The caller
 	// closes the set, and keeps ctx alive until then: reads use it too.
 	Select(ctx context.Context, tenant Tenant, q Query) (Set, error)
 	// LabelNames returns the sorted names used by matching series. Time ranges

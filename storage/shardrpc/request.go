@@ -34,6 +34,7 @@ type request struct {
 	MaxT      int64         `json:"max_time"`
 	Newest    bool          `json:"newest,omitempty"`
 	NoSamples bool          `json:"no_samples,omitempty"`
+	Exact     bool          `json:"exact,omitempty"` // Release 0.11.0 ignores it, and may then list more series.
 	Label     string        `json:"label,omitempty"`
 	Delete    string        `json:"delete,omitempty"`  // The ID of the delete that needs the flush.
 	Deletes   []string      `json:"deletes,omitempty"` // If there are several; see FlushForDelete.
@@ -59,7 +60,7 @@ type matcher struct {
 }
 
 func newRequest(k kind, t series.Tenant, q series.Query) request {
-	return request{Kind: k, Tenant: t, MinT: q.MinT, MaxT: q.MaxT, Newest: q.Newest, NoSamples: q.NoSamples, Matchers: encodeSelectors(q.Matchers)}
+	return request{Kind: k, Tenant: t, MinT: q.MinT, MaxT: q.MaxT, Newest: q.Newest, NoSamples: q.NoSamples, Exact: q.Exact, Matchers: encodeSelectors(q.Matchers)}
 }
 
 func encodeSelectors(selectors ...[]*labels.Matcher) [][]matcher {
@@ -109,7 +110,7 @@ func (r *request) compile() ([][]*labels.Matcher, error) {
 
 func (r *request) query(matchers []*labels.Matcher) series.Query {
 	return series.Query{
-		Matchers: matchers, MinT: r.MinT, MaxT: r.MaxT, Newest: r.Newest, NoSamples: r.NoSamples,
+		Matchers: matchers, MinT: r.MinT, MaxT: r.MaxT, Newest: r.Newest, NoSamples: r.NoSamples, Exact: r.Exact,
 		Limit: r.Limit, Unsorted: r.Limit == 0,
 	}
 }
