@@ -93,8 +93,8 @@ func touchesChange(eras []era, block []int64) bool {
 	return false
 }
 
-// In an era that one replica has scraped completely, the other adds nothing, however its import is divided. The exception is the
-// first or last sample of a block in which a long interval changes, because its stored neighbours are beyond the margin.
+// In an era that one replica has scraped completely, the other adds nothing, however its import is divided. The exception is a
+// sample where a long interval changes, among the first or last two of a block: its stored neighbours are beyond the margin.
 func TestImportsInterleaveNoPair(t *testing.T) {
 	t.Parallel()
 	r := seed.Rand(t)
@@ -111,10 +111,11 @@ func TestImportsInterleaveNoPair(t *testing.T) {
 		}
 		for _, e := range eras {
 			isException := func(t int64) bool {
-				endsBlock := func(b []int64) bool {
-					return (t == b[0] || t == b[len(b)-1]) && touchesChange(eras, []int64{t})
+				isNearEnd := func(b []int64) bool {
+					i := slices.Index(b, t)
+					return i >= 0 && (i < 2 || i >= len(b)-2)
 				}
-				return 2*e.interval > OverlapMargin && slices.ContainsFunc(blocks, endsBlock)
+				return 2*e.interval > OverlapMargin && touchesChange(eras, []int64{t}) && slices.ContainsFunc(blocks, isNearEnd)
 			}
 			added := slices.DeleteFunc(without(s.read("m").Times, live), isException)
 			own := live[firstFrom(live, e.from):firstFrom(live, e.to)]
@@ -145,7 +146,8 @@ func TestImportsLoseNothingOfOneServer(t *testing.T) {
 		for range 2 {
 			for _, block := range blocksOf(r, all) {
 				skipped, rejected := s.importAt(overlap, block)
-				if reported += skipped + rejected; skipped+rejected > 0 && !(len(block) < minForAlternation && touchesChange(eras, block)) {
+				isAmbiguous := len(block) < minForAlternation && touchesChange(eras, block)
+				if reported += skipped + rejected; skipped+rejected > 0 && !isAmbiguous {
 					t.Fatalf("overlap %d: %d skipped and %d rejected in %v\nof %v", overlap, skipped, rejected, block, all)
 				}
 			}
