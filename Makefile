@@ -212,7 +212,7 @@ integration-tools: integration-packages prometheus promtool versitygw gcs helm a
 downloads: integration-packages helm azurite $(GOLANGCI) $(CHECK_PYTHON)/requirements.txt adapter/page/node_modules/.package-lock.json
 	$(GO) list -tags '$(tags)' -deps -test ./... >/dev/null
 	$(GO) -C deploy/packages mod download
-	$(GO) -C $(CLIENTS) list -tags '$(tags)' -deps . >/dev/null
+	$(GO) -C $(CLIENTS) list -tags '$(tags)' -deps ./... >/dev/null
 
 compiled-tools: gotestsum prometheus promtool versitygw gcs
 
@@ -309,7 +309,7 @@ fuzz:
 
 # For a nightly run or before a release. Each part can run alone, and must stay under an hour on 2 cores.
 # A part in LONG_TIERS runs the tests that declare its tier (see internal/tier).
-LONG_TIERS   := long-model long-downsampling long-cluster long-load long-year long-release long-arm64 long-sso long-interop long-kubernetes
+LONG_TIERS   := long-model long-downsampling long-cluster long-load long-year long-release long-arm64 long-sso long-interop long-senders long-kubernetes
 LONG_TARGETS := long-unit long-sql long-compactor long-race long-race-sql long-race-compactor long-fuzz $(LONG_TIERS)
 
 .PHONY: $(LONG_TARGETS) release-tools sso-tools
@@ -365,6 +365,25 @@ $(KUBERNETES)/installed:
 	micromamba create --quiet --yes --prefix $(@D) --override-channels --channel conda-forge \
 		kubernetes-server=$(KUBERNETES_VERSION) kubernetes-client=$(KUBERNETES_VERSION) etcd=$(ETCD_VERSION)
 	touch $@
+
+# Real OpenTelemetry and InfluxDB clients, from PyPI and Maven Central. The test builds those in Go.
+SENDERS        := adapter/e2e/testdata/senders
+SENDERS_PYTHON := $(CACHE)/senders-python
+SENDERS_JARS   := $(CACHE)/senders-jars
+
+long-senders: export HERRINGBONE_PYTHON := $(SENDERS_PYTHON)/bin/python
+long-senders: export HERRINGBONE_SENDERS_JARS := $(SENDERS_JARS)
+long-senders: senders-tools
+
+.PHONY: senders-tools
+senders-tools: $(SENDERS_PYTHON)/requirements.txt $(SENDERS_JARS)/pom.xml
+	@.ci/require javac=default-jdk-headless
+
+$(SENDERS_JARS)/pom.xml: $(SENDERS)/pom.xml
+	@.ci/require mvn=maven
+	rm -rf $(@D)
+	mvn --quiet --batch-mode --file $< dependency:copy-dependencies -DoutputDirectory=$(@D)
+	cp $< $@
 
 # Single sign-on with a real Keycloak, from Maven Central.
 KEYCLOAK_VERSION := 26.7.3
@@ -450,7 +469,8 @@ test-python-benchmarks:
 # Debian's python3 has the venv module, but it works only with the package python3-venv, which provides ensurepip.
 $(BENCH_SQL_PYTHON)/requirements.txt: bench/sql/requirements.txt
 $(CHECK_PYTHON)/requirements.txt: bench/requirements-check.txt
-$(BENCH_SQL_PYTHON)/requirements.txt $(CHECK_PYTHON)/requirements.txt:
+$(SENDERS_PYTHON)/requirements.txt: $(SENDERS)/requirements.txt
+$(BENCH_SQL_PYTHON)/requirements.txt $(CHECK_PYTHON)/requirements.txt $(SENDERS_PYTHON)/requirements.txt:
 	@python3 -c 'import ensurepip' 2>/dev/null || .ci/require '/usr/lib/python3*/ensurepip=python3-venv'
 	python3 -m venv $(@D)
 	$(@D)/bin/pip install --quiet --no-compile --disable-pip-version-check --requirement $<

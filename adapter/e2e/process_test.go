@@ -28,13 +28,18 @@ type process struct {
 // printed if the test fails.
 func start(t testing.TB, name, binary string, args ...string) *process {
 	t.Helper()
+	return startCommand(t, name, exec.Command(binary, args...))
+}
+
+func startCommand(t testing.TB, name string, cmd *exec.Cmd) *process {
+	t.Helper()
 	_ = os.Getenv(runVariable)
 	out, err := os.CreateTemp(t.TempDir(), name+"-*.log")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer out.Close()
-	p := &process{t: t, name: name, cmd: exec.Command(binary, args...), log: out.Name(), done: make(chan struct{})}
+	p := &process{t: t, name: name, cmd: cmd, log: out.Name(), done: make(chan struct{})}
 	p.cmd.Stdout, p.cmd.Stderr = out, out
 	p.cmd.Dir = filepath.Dir(out.Name())
 	// Also a test binary that is killed leaves nothing running.

@@ -33,6 +33,7 @@ const (
 	Arm64   Tier = "arm64"
 	SSO     Tier = "sso"
 	Interop Tier = "interop"
+	Senders Tier = "senders"
 
 	Kubernetes   Tier = "kubernetes"
 	Downsampling Tier = "downsampling"
@@ -40,7 +41,7 @@ const (
 
 var (
 	nested = []Tier{Short, Race, Normal, Unit}
-	parts  = []Tier{Model, Cluster, Load, Year, Release, Arm64, SSO, Interop, Kubernetes, Downsampling}
+	parts  = []Tier{Model, Cluster, Load, Year, Release, Arm64, SSO, Interop, Senders, Kubernetes, Downsampling}
 )
 
 // Current returns the tier that is running. Do not keep it in a package variable: the flags must be parsed,

@@ -1,4 +1,4 @@
-// Command clients writes samples to a node with the client libraries that people use, for TestRealSenders.
+// Command clients writes samples to a node with the client libraries that people use, for TestRealSenders and the tests of make long-senders.
 //
 // Usage: clients NAME URL GRPC_ADDRESS
 package main
@@ -44,8 +44,12 @@ var clients = map[string]func(context.Context, node) error{
 	"sdk-http":  sdkOverHTTP,
 	"sdk-grpc":  sdkOverGRPC,
 	"collector": exportByCollector,
-	"telegraf":  writeByTelegraf,
-	"influxdb":  writeByInfluxDBClient,
+
+	"counters-http": countersOverHTTP,
+	"counters-grpc": countersOverGRPC,
+
+	"telegraf": writeByTelegraf,
+	"influxdb": writeByInfluxDBClient,
 }
 
 func main() {
