@@ -67,7 +67,7 @@ type overlapCheck struct {
 	items  []item // Scratch.
 
 	covered   marks // By index in w.batch, as are the next two.
-	undecided marks // See mayBeCovered.
+	undecided marks // See cover and mayBeCovered.
 	merged    marks // See markMerged.
 	replacing marks // By index in Write.Batch, because later stages filter w.batch.
 }

@@ -11,12 +11,16 @@ import (
 
 // This file finds and removes the samples of an import that would interleave two HA replicas.
 
-// markCovered marks the samples that Covered reports. own is sorted by time.
+// markCovered marks the samples that Covered reports, as undecided unless two replicas are proven. own is sorted by time.
 func (c *overlapCheck) markCovered(own []item, stored *series.Samples) {
 	times := timesOf(own)
-	covered := Covered(stored.Times, times)
+	covered, isProven := cover(stored.Times, times)
 	if covered == nil {
 		return
+	}
+	marked := &c.undecided
+	if isProven {
+		marked = &c.covered
 	}
 	i := 0
 	for _, it := range own {
@@ -24,7 +28,7 @@ func (c *overlapCheck) markCovered(own []item, stored *series.Samples) {
 			i++
 		}
 		if covered[i] {
-			c.covered.add(c.w.batch, it)
+			marked.add(c.w.batch, it)
 		}
 	}
 }

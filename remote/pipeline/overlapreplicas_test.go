@@ -158,6 +158,47 @@ func TestImportsLoseNothingOfOneServer(t *testing.T) {
 	}
 }
 
+// A short series can alternate by chance. It is then rejected, never skipped.
+func TestImportsSkipNothingOfASplitSeries(t *testing.T) {
+	t.Parallel()
+	r := seed.Rand(t)
+	for range tier.Size(500, 2000, 30_000) {
+		interval := []int64{15_000, 60_000, 3_600_000}[r.IntN(3)]
+		all := withMissedScrapes(r, scrapeTimes(r, 0, 4+r.IntN(60), interval, overlapStart, r.Int64N(interval/10)))
+		first, second := splitAtRandom(r, all, 0.9*r.Float64(), 0)
+		if len(first) == 0 || len(second) == 0 {
+			continue
+		}
+		s := newOverlapStore(t)
+		s.importAt(OverlapIgnore, first)
+		if skipped, _ := s.importAt(OverlapSkip, second); skipped > 0 {
+			t.Fatalf("skipped %d of %v\nbeside %v", skipped, second, first)
+		}
+	}
+}
+
+func TestImportSkipsOnlyProvenReplicas(t *testing.T) {
+	t.Parallel()
+	every := func(interval, phase int64, n int) []int64 { return scrapeTimes(seed.Rand(t), 0, n, interval, phase, 0) }
+	for name, c := range map[string]struct {
+		stored, imported  []int64
+		skipped, rejected int
+	}{
+		"a short pair":               {every(1000, 0, 6), every(1000, 300, 5), 5, 0},
+		"a long pair, midway":        {every(1000, 0, 21), every(1000, 500, 20), 20, 0},
+		"a short pair or one source": {every(1000, 0, 6), every(1000, 500, 5), 0, 5},
+		"two samples prove nothing":  {every(1000, 0, 6), every(1000, 300, 2), 0, 2},
+		"irregular events":           {[]int64{0, 100, 500, 1400, 1600, 2900}, []int64{40, 460, 1350, 1550, 2800}, 0, 5},
+		"two late scrapes":           {[]int64{0, 100, 200, 400, 600, 700, 800}, []int64{300, 500}, 0, 0},
+	} {
+		s := newOverlapStore(t)
+		s.importAt(OverlapIgnore, c.stored)
+		if skipped, rejected := s.importAt(OverlapSkip, c.imported); skipped != c.skipped || rejected != c.rejected {
+			t.Errorf("%s: %d skipped, %d rejected", name, skipped, rejected)
+		}
+	}
+}
+
 func TestImportFillsTheGapsOfASlowPair(t *testing.T) {
 	t.Parallel()
 	const hour = 3_600_000

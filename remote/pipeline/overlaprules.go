@@ -18,6 +18,10 @@ const (
 	minForInterval = 3
 	// minForAlternation is the number of imported samples that show two replicas even if their interval changes among them.
 	minForAlternation = 5
+	// minOffCentre is the number of samples that prove two replicas if they are clearly not midway between the other side's.
+	minOffCentre = 3
+	// minMidway is that number otherwise. A random split of one source alternates so long less than once in a billion samples.
+	minMidway = 16
 )
 
 // Covered reports, for each imported timestamp, whether the stored samples already cover its time. It returns nil if they
@@ -27,8 +31,8 @@ const (
 // counter resets. Call a sample "foreign" if only the store has it, and "added" if only the import has it. There are two questions.
 //
 // Are these two replicas? A sample of one replica is at most half an interval from a sample of the other, but the samples of one
-// source are a whole interval apart, however they are divided. So one added sample within three quarters of an interval of a foreign
-// one settles it. Only that needs a typical interval, and any few regular scrapes of the overlap provide one.
+// source are a whole interval apart, however they are divided. Any one place can mislead, because a side that lacks samples seems to
+// have a longer interval. So all added samples that have a foreign neighbour vote. See votes.
 //
 // Which added samples are then duplicates? A foreign sample covers the two imported ones around it, or only the nearer if it is
 // within a quarter of their distance from that. This needs no typical interval, so it holds for any, and where it changes. Every
@@ -36,25 +40,32 @@ const (
 //
 // A timestamp that is stored is never covered, so an import can correct a value.
 func Covered(stored, imported []int64) []bool {
+	covered, _ := cover(stored, imported)
+	return covered
+}
+
+// cover is Covered, and also reports whether two replicas are proven. If not, the covered samples must not be skipped silently.
+func cover(stored, imported []int64) (covered []bool, isProven bool) {
 	if len(imported) == 0 {
-		return nil
+		return nil, false
 	}
 	from, to := series.Between(stored, imported[0]-OverlapMargin, imported[len(imported)-1]+OverlapMargin)
 	m := meeting{stored: stored[from:to], imported: imported}
-	if !m.overlaps() || !m.areReplicas() {
-		return nil
+	if !m.overlaps() {
+		return nil, false
 	}
-	if len(imported) == 1 {
-		return []bool{true}
+	v := m.vote()
+	if !v.suggestReplicas() {
+		return nil, false
 	}
-	covered := make([]bool, len(imported))
+	covered = make([]bool, len(imported))
 	for i := range m.added() {
-		covered[i] = m.isDisplaced(i)
+		covered[i] = len(imported) == 1 || m.isDisplaced(i)
 	}
 	if !slices.Contains(covered, true) {
-		return nil
+		return nil, false
 	}
-	return covered
+	return covered, v.proveReplicas()
 }
 
 // meeting has the timestamps of an import, and the stored ones around them.
@@ -89,24 +100,45 @@ func (m meeting) overlaps() bool {
 	return spansForeign && (addsBetweenStored || hasOneForeign)
 }
 
-func (m meeting) areReplicas() bool {
-	for i, at := range m.added() {
-		before, after := m.distances(i)
-		if distance := min(before, after); distance != never && isNear(distance, m.intervalAt(i, at)) {
-			return true
-		}
-	}
-	return false
+// votes counts added samples by their distance from the nearest foreign neighbour.
+type votes struct {
+	oneSource int // It equals the shortest interval that either side has nearby, so both sides are on one grid.
+	replicas  int // Otherwise, it is less than three quarters of the usual interval nearby.
+	regular   int // Those of replicas for which the usual interval is also the shortest, as it is for scrapes.
+	offCentre int // Those of regular that are too near for one source whose samples go to each side in turn.
 }
 
-// intervalAt returns the scrape interval around an added sample, given its indexes. Gaps must not make it too long.
-func (m meeting) intervalAt(i, at int) int64 {
-	shortest, stored := intervalsAround(m.stored, at)
-	if len(m.imported) == 1 {
-		return shortest
+// suggestReplicas needs no majority: if one replica has few samples, each gets a vote for replicas from one of its neighbours, and
+// can get one for one source from the other.
+func (v votes) suggestReplicas() bool { return v.replicas > 0 && 2*v.replicas >= v.oneSource }
+
+func (v votes) proveReplicas() bool {
+	return 2*v.regular >= v.replicas && (v.offCentre >= minOffCentre || v.regular >= minMidway)
+}
+
+func (m meeting) vote() (v votes) {
+	for i, at := range m.added() {
+		distance := min(m.distances(i))
+		if distance == never {
+			continue
+		}
+		storedShortest, storedMedian := intervalsAround(m.stored, at)
+		importedShortest, importedMedian := intervalsAround(m.imported, i)
+		shortest, usual := min(storedShortest, importedShortest), min(storedMedian, importedMedian)
+		switch {
+		case isOneStep(distance, shortest):
+			v.oneSource++
+		case isNear(distance, usual):
+			v.replicas++
+			if isOneStep(usual, shortest) {
+				v.regular++
+				if distance < shortest/5*2 {
+					v.offCentre++
+				}
+			}
+		}
 	}
-	_, imported := intervalsAround(m.imported, i)
-	return min(stored, imported)
+	return v
 }
 
 // never is the distance to a sample that does not exist.
@@ -153,6 +185,11 @@ func (m meeting) isDisplaced(i int) bool {
 // isNear reports whether a distance is less than three quarters of an interval.
 func isNear(distance, interval int64) bool { return distance < interval-interval/4 }
 
+// isOneStep reports whether a distance equals an interval, give or take a fifth for jitter.
+func isOneStep(distance, interval int64) bool {
+	return max(distance-interval, interval-distance) <= interval/5
+}
+
 // intervalsAround returns the least and the lower median of the five intervals around an index, or never if there is none.
 func intervalsAround(times []int64, at int) (shortest, median int64) {
 	var buffer [5]int64
@@ -176,6 +213,10 @@ func mayBeCovered(stored []int64, t int64) bool {
 	at, isStored := slices.BinarySearch(stored, t)
 	if isStored || at == 0 || at == len(stored) {
 		return false
+	}
+	shortest, usual := intervalsAround(stored, at)
+	if isOneStep(usual, shortest) && isOneStep(t-stored[at-1], shortest) && isOneStep(stored[at]-t, shortest) {
+		return false // It is a missing scrape, even if another is missing next to it.
 	}
 	around := stored[at] - stored[at-1]
 	resembles := func(interval int64) bool { return 2*max(around, interval) < 3*min(around, interval) }

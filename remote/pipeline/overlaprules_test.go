@@ -79,26 +79,40 @@ func TestCoveredMergesTwoReplicas(t *testing.T) {
 	}
 }
 
-// Out-of-order blocks, and receivers that each lack a few samples, have parts of one scraped series.
+// splitAtRandom gives each timestamp to the second list with a probability, and otherwise to the first. Both get a shared fraction.
+func splitAtRandom(r *rand.Rand, all []int64, late, shared float64) (first, second []int64) {
+	for _, at := range all {
+		isLate, isShared := r.Float64() < late, r.Float64() < shared
+		if !isLate || isShared {
+			first = append(first, at)
+		}
+		if isLate || isShared {
+			second = append(second, at)
+		}
+	}
+	return first, second
+}
+
+// withMissedScrapes removes up to a twentieth of the timestamps.
+func withMissedScrapes(r *rand.Rand, times []int64) []int64 {
+	missed := r.Float64() / 20
+	return slices.DeleteFunc(times, func(int64) bool { return r.Float64() < missed })
+}
+
+// Out-of-order blocks, and receivers that each lack some samples, have parts of one scraped series.
 func TestCoveredLosesNothingOfOneSource(t *testing.T) {
 	t.Parallel()
 	r := seed.Rand(t)
 	for range tier.Size(500, 2000, 50_000) {
-		all := scrapeTimes(r, 0, 200, 15_000, r.Int64N(15_000), r.Int64N(1500))
-		var most, rest []int64
-		shared := r.Float64()
-		for i, at := range all {
-			isLate := i%4 == 1 && r.IntN(2) == 0
-			if !isLate {
-				most = append(most, at)
-			}
-			if isLate || r.Float64() < shared {
-				rest = append(rest, at)
-			}
+		all := scrapeTimes(r, 0, 480, 15_000, r.Int64N(15_000), r.Int64N(1500))
+		if r.IntN(2) == 0 { // The interval and the phase change.
+			all = append(all, scrapeTimes(r, 0, 120, 60_000, all[len(all)-1]+1+r.Int64N(60_000), r.Int64N(1500))...)
 		}
-		for _, got := range [][]int64{afterImport(most, rest, len(all)), afterImport(rest, most, len(all))} {
+		all = withMissedScrapes(r, all)
+		first, second := splitAtRandom(r, all, 0.05+0.85*r.Float64(), float64(r.IntN(2))*r.Float64()/2)
+		for _, got := range [][]int64{afterImport(first, second, len(all)), afterImport(second, first, len(all))} {
 			if lost := without(all, got); len(lost) > 0 {
-				t.Fatalf("lost %v\nof %v\nand %v", lost, most, rest)
+				t.Fatalf("lost %v\nof %v\nand %v", lost, first, second)
 			}
 		}
 	}
