@@ -77,7 +77,7 @@ remote_write: {max_body: 8MiB, max_decoded_body: 8MiB, max_bytes_in_flight: 40Mi
 // memory, also when many come at once.
 func TestBombs(t *testing.T) {
 	tier.In(t, tier.Normal)
-	t.Parallel()
+	// It runs alone, because a garbage collector that is short of CPU time raises the peak.
 	n := newNode(t, bombConfig)
 	n.startReady()
 	for _, s := range shots() {

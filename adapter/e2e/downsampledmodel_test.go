@@ -37,6 +37,7 @@ func TestDownsamplingModelWithReplicas(t *testing.T) {
 	tier.In(t, tier.Normal, tier.Downsampling)
 	t.Parallel()
 	forEachRuleSet(t, tier.Size(1, 1, 2*len(ruleSets)), func(t *testing.T) (nodes []*runningNode) {
+		awaitRoomFor(t, 3)
 		database, objects := storagetest.Database(t), storagetest.StartS3(t).URL
 		cert, key := filepath.Join(t.TempDir(), "cert.pem"), filepath.Join(t.TempDir(), "key.pem")
 		servertest.MakeCertificate(t, cert, key)

@@ -54,6 +54,7 @@ func (n *runningNode) awaitLogged(says string) {
 func TestGrowIntoCluster(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
+	awaitRoomFor(t, 4)
 	first := newSQLData(t)
 	first.write()
 	first.flush()

@@ -37,6 +37,7 @@ type layoutHistory struct {
 }
 
 func newLayoutHistory(t *testing.T, seed uint64, database, bucket string) *layoutHistory {
+	awaitRoomFor(t, 4)
 	l := &layoutHistory{settings: func(name, assignment string) string {
 		return onPostgres(database, name) + bucket + fmt.Sprintf("cluster: {replicas: 2, listen: %q, %s}\n", freeAddress(t), assignment)
 	}}

@@ -45,6 +45,7 @@ func newReplicasTest(t *testing.T, replicas, size int) *replicasTest {
 
 // prepareReplicas makes so many nodes, of which each sample has some replicas.
 func prepareReplicas(t *testing.T, replicas, size int) *replicasTest {
+	awaitRoomFor(t, size+1)
 	seed := seed.For(t)
 	r := &replicasTest{crashTest: crashTest{t: t, rng: rand.New(rand.NewPCG(seed, 0)), began: time.Now(), cohorts: []string{foreverCohort}}}
 	databases, s3 := storagetest.SharedPostgres(t), storagetest.StartS3(t)

@@ -25,6 +25,7 @@ type shardedCluster struct {
 
 // newShardedCluster prepares the nodes without starting them. catalog is the URL of a PostgreSQL database.
 func newShardedCluster(t *testing.T, catalog string, shards, replicas int) *shardedCluster {
+	awaitRoomFor(t, shards*replicas+1)
 	c := &shardedCluster{t: t, shards: make([][]*runningNode, shards), listen: map[*runningNode]string{}}
 	c.objects = storagetest.StartS3(t)
 	bucket := overS3(c.objects.URL, "sharded")

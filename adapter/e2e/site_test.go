@@ -22,6 +22,7 @@ import (
 func withNetwork(t *testing.T, variables ...string) bool {
 	t.Helper()
 	integrationtest.NeedsRoot(t, "create network namespaces")
+	awaitRoomFor(t, 4) // The child process cannot count its nodes here.
 	inside := packagetest.InChild(t, func(c *exec.Cmd) {
 		c.Env = append(append(c.Env, variables...), adapterVariable+"="+adapterBinary)
 		c.SysProcAttr.Cloneflags = syscall.CLONE_NEWNET

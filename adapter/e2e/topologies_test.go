@@ -42,6 +42,7 @@ func TestTotalsInEveryTopology(t *testing.T) {
 	tier.In(t, tier.Normal)
 	t.Parallel()
 	pageDependencies(t)
+	awaitRoomFor(t, 11)
 	single := newNode(t, "")
 	single.startReady()
 
