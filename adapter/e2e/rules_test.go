@@ -32,6 +32,8 @@ import (
 type postedAlert struct {
 	Labels, Annotations map[string]string
 	StartsAt, EndsAt    time.Time
+
+	received time.Time
 }
 
 // alertLog records the alerts that pass through it.
@@ -43,6 +45,9 @@ type alertLog struct {
 func (l *alertLog) record(body []byte) error {
 	var batch []postedAlert
 	err := json.Unmarshal(body, &batch)
+	for i := range batch {
+		batch[i].received = time.Now()
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.alerts = append(l.alerts, batch...)

@@ -11,14 +11,17 @@ import (
 
 // upgradeTwoShards upgrades a cluster that the previous release has split into two shards. During the
 // upgrade, nodes of both versions change the layout, and an old one blocks a query. Then it rolls back one node at a time, also under load.
+// Alerts keep firing throughout.
 func upgradeTwoShards(t *testing.T) {
 	r, old := prepareReplicas(t, 2, 4), findReleased(t)
 	all := append(r.nodes[:4:4], r.reader)
 	for _, n := range all {
 		n.binary = old
 	}
+	alerts := configureAlerts(t, all)
 	r.startAll()
 	r.reader.startReady()
+	alerts.awaitFiring()
 	reshard := func(n *runningNode, count int) {
 		await(t, "resharding", time.Minute, func() error {
 			_, err := n.do(http.MethodPost, fmt.Sprint("/-/shards?count=", count), "", nil)
@@ -38,6 +41,7 @@ func upgradeTwoShards(t *testing.T) {
 			r.verify(cohort, whole)
 		}
 		r.check()
+		alerts.check(r.reader)
 	}
 	cycle("before", func() { reshard(all[0], 2) })
 	for i, n := range all {
