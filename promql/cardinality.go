@@ -160,6 +160,10 @@ type tsdbStatus struct {
 
 // serveCardinality is /api/v1/status/tsdb.
 func (a *API) serveCardinality(w http.ResponseWriter, r *http.Request) {
+	if err := a.opts.CannotCount; err != nil {
+		a.respondError(w, r, http.StatusServiceUnavailable, "unavailable", err)
+		return
+	}
 	limit := "limit"
 	if r.FormValue("topN") != "" {
 		limit = "topN"

@@ -42,6 +42,9 @@ func parseMaxSeries(r *http.Request) (int, error) {
 // checkMaxSeries returns an error unless the selectors are known to match at most d.maxSeries series together. It counts
 // as /api/v1/series does, under the same limits.
 func (a *API) checkMaxSeries(r *http.Request, tenants series.TenantSet, filter restrict.Filter, d deletion) (err error) {
+	if a.opts.CannotCount != nil {
+		return a.opts.CannotCount
+	}
 	if err := a.checkNothingHidden(tenants[0], d); err != nil { // And again afterwards, because a change can begin or end meanwhile.
 		return err
 	}

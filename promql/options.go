@@ -42,6 +42,9 @@ type Options struct {
 	// MaxSourceResolution applies to HTTP requests without that parameter. Empty means exact.
 	MaxSourceResolution string
 
+	// CannotCount, if not nil, fails the counts of series for /api/v1/status/tsdb and max_series, because Source lacks some.
+	CannotCount error
+
 	// Scope returns the tenants of a request and the series that it may access. The parameters in a form body narrow those
 	// further. An error returns 400 if it wraps series.ErrInvalid, and otherwise 401. nil: all of series.DefaultTenant.
 	Scope func(*http.Request) (series.TenantSet, restrict.Filter, error)

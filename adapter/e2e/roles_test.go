@@ -46,7 +46,12 @@ func TestRoles(t *testing.T) {
 		return err
 	})
 	wantRefusals(t, in, "query", "/api/v1/query?query=up", "/api/v1/sql?query=SELECT+1", "/federate?match[]=up", "/api/v1/labels")
-	wantRefusals(t, compact, "query", "/api/v1/query?query=up", "/api/v1/sql?query=SELECT+1")
+	wantRefusals(t, compact, "query", "/api/v1/query?query=up", "/api/v1/sql?query=SELECT+1", "/api/v1/status/tsdb")
+	// It cannot count the unflushed series, which the delete would remove too.
+	_, err := compact.do(http.MethodPost, "/api/v1/admin/tsdb/delete_series?match[]=roles&max_series=1", "", nil)
+	if answer, ok := errors.AsType[*answerError](err); !ok || answer.status != http.StatusServiceUnavailable {
+		t.Errorf("a delete with max_series on the compactor: %v", err)
+	}
 	wantRefusals(t, in, "compact", "/api/v1/status/compactor")
 	in.process.stop()
 	out.startReady()

@@ -32,7 +32,7 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 	bucket := sha256.Sum256([]byte(n.cfg.Bucket.URL)) // Another cluster has another one.
 	o := ring.Options{
 		Catalog: n.dir.Catalog, Shared: !n.cfg.Catalog.Embedded(), Compacts: n.cfg.Compacts(),
-		Auxiliary: !n.cfg.Roles.Has(config.Ingest) && !n.cfg.Roles.Has(config.Query),
+		Auxiliary: n.isAuxiliary(),
 		About: member.About{
 			Version: version.Version, URL: n.options.ExternalURL, QueryPool: c.QueryPool,
 			StoreFormat: series.LatestFormat, AllowedFormat: n.cfg.Storage.Format(),
@@ -136,4 +136,9 @@ func (n *node) retire(ctx context.Context, endRules, stopLoops func()) {
 		n.log.Warn(held)
 	}
 	<-ctx.Done()
+}
+
+// isAuxiliary is ring.Options.Auxiliary.
+func (n *node) isAuxiliary() bool {
+	return !n.cfg.Roles.Has(config.Ingest) && !n.cfg.Roles.Has(config.Query)
 }

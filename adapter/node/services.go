@@ -252,6 +252,9 @@ func (n *node) queryOptions(c config.Config) promql.Options {
 	}
 	o.Memory, o.Tracker, o.Limits = n.queryMemory, n.tracker, n.limits
 	o.SeriesIdle, o.CountTeams, o.CountActiveSeries = time.Duration(c.Storage.SeriesIdle), s.CountTeams, s.CountActiveSeries
+	if n.isAuxiliary() && n.cfg.Cluster.Replicas == 1 { // Its reads succeed without the serving node's memory.
+		o.CannotCount = series.Errorf(series.ErrNotReady, "%w", lacks("count series", config.Query))
+	}
 	if n.parts.peers != nil {
 		o.Peers = n.parts.peers
 	}

@@ -69,7 +69,7 @@ func (m *Member) tellLocked(ctx context.Context) error {
 //
 // A Writable node counts even if it reports no samples, because it accepts writes while it cannot reach the catalog.
 func (m *Member) Unflushed() (names []string) {
-	if m.auxiliary { // It serves no queries, and requests a flush where its work needs one.
+	if m.auxiliary { // It serves no queries or counts, and requests a flush where its work needs one.
 		return nil
 	}
 	for _, n := range m.unflushed() {
