@@ -66,14 +66,23 @@ func (s *session) dialogue(ctx context.Context) error {
 	return nil
 }
 
-// dumbTerminal reports whether the terminal lacks escape sequences. The editor would wait for it to report the cursor's position.
-func dumbTerminal() bool { return os.Getenv("TERM") == "dumb" }
+// editorOutput returns where the prompt goes, and whether the editor can work there. It waits for the terminal to report the
+// cursor's position, which a file or a terminal without escape sequences never does.
+func (s *session) editorOutput() (_ io.Writer, canEdit bool) {
+	out := s.opts.Out
+	if s.opts.In == os.Stdin && !IsTerminal(out) {
+		if out = s.opts.Err; !IsTerminal(out) {
+			return out, false
+		}
+	}
+	return out, os.Getenv("TERM") != "dumb"
+}
 
 func (s *session) readLine(rl *readline.Instance, prompt string) (string, error) {
 	if rl.GetConfig().FuncIsTerminal() {
 		rl.SetPrompt(prompt)
 	} else {
-		fmt.Fprint(s.opts.Out, prompt)
+		fmt.Fprint(rl.GetConfig().Stdout, prompt)
 	}
 	return rl.ReadLine()
 }
@@ -106,20 +115,21 @@ func (s *session) openTerminal(ctx context.Context) (*readline.Instance, error) 
 		s.tell("command history is disabled: %v", err)
 		s.opts.HistoryFile = ""
 	}
+	out, canEdit := s.editorOutput()
 	config := &readline.Config{
 		Stdin:             s.opts.In,
 		HistoryFile:       s.opts.HistoryFile,
 		HistoryLimit:      10_000,
 		HistorySearchFold: true,
 		AutoComplete:      &completer{session: s, ctx: ctx},
-		Stdout:            s.opts.Out,
+		Stdout:            out,
 		Stderr:            s.opts.Err,
 		EOFPrompt:         "\n",
 	}
-	if dumb := dumbTerminal(); dumb || s.opts.In != os.Stdin {
+	config.FuncIsTerminal = func() bool { return canEdit }
+	if !canEdit || s.opts.In != os.Stdin {
 		config.FuncMakeRaw = func() error { return nil }
 		config.FuncExitRaw = func() error { return nil }
-		config.FuncIsTerminal = func() bool { return !dumb }
 		config.FuncGetSize = func() (width, height int) { return 80, 24 }
 	}
 	rl, err := readline.NewFromConfig(config)

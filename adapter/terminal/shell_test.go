@@ -535,6 +535,15 @@ func TestDialogue(t *testing.T) {
 	}
 }
 
+// The editor would wait for a file to report its cursor's position.
+func TestRedirectedDialogueHasNoEditor(t *testing.T) {
+	var results, messages strings.Builder
+	s := &session{opts: Options{In: os.Stdin, Out: &results, Err: &messages}}
+	if out, canEdit := s.editorOutput(); canEdit || out != &messages {
+		t.Errorf("the prompt goes to the results: %t, editing: %t", out == &results, canEdit)
+	}
+}
+
 func TestComplete(t *testing.T) {
 	n := newNode(t)
 	s := &session{opts: Options{URL: n.URL}}
