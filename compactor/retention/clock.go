@@ -29,7 +29,7 @@ import (
 // Only runs that are at most a day apart show that a day has passed. Offline commands are further apart, so one of them tells its
 // user when to run it again if the clock is right, and that second run counts as a confirmation.
 //
-// A node that is used less than daily never finishes a wait, so a start in the wait moves the recorded time; see resumed.
+// A node that is used only every few days never finishes a wait, so a start in the wait moves the recorded time; see resumed.
 //
 // After a step back, either clock may be the right one. Writes need the later time, so that no sample is lost as being in the future.
 // Work by age needs the earlier one, so that a return to the later clock is a jump: that may be the wrong one coming back.
@@ -171,9 +171,10 @@ func (c clockRecord) next(now time.Time, all jumps) clockRecord {
 // time advances by the length of the stop, and at most to that run.
 //
 // One wrong step cannot make that time too late. If the step came before the last run, the stop has really taken that long.
-// If it came afterwards, that run had the right time.
+// If it came afterwards, that run had the right time. Two wrong steps look like a stop, so a long one is not believed.
 func (c clockRecord) resumed(now time.Time) clockRecord {
-	if stop := now.Sub(time.UnixMilli(c.LastRun)); c.LastRun > c.Time && stop > c.maxLead() {
+	stop := now.Sub(time.UnixMilli(c.LastRun))
+	if isShortStop := stop > c.maxLead() && stop <= offlineClockWait; isShortStop && c.LastRun > c.Time {
 		c.Time = min(c.LastRun, c.Time+stop.Milliseconds())
 	}
 	return c

@@ -60,9 +60,10 @@ func TestNodeThatIsUsedLessThanDailyExpiresData(t *testing.T) {
 		stops []time.Duration
 		left  []int // Files after each.
 	}{
-		"every four days":       {[]time.Duration{4 * plan.WholeDay, 4 * plan.WholeDay, 30 * plan.WholeDay, 30 * plan.WholeDay}, []int{2, 1, 1, 0}},
+		"every four days":       {[]time.Duration{4 * plan.WholeDay, 4 * plan.WholeDay, 6 * plan.WholeDay, 6 * plan.WholeDay}, []int{2, 1, 1, 1}},
+		"two jumps":             {[]time.Duration{400 * plan.WholeDay, 400 * plan.WholeDay}, []int{2, 2}},
 		"a jump, and then away": {[]time.Duration{3650 * plan.WholeDay, 4 * plan.WholeDay}, []int{2, 1}},
-		"away, and then a jump": {[]time.Duration{4 * plan.WholeDay, 3650 * plan.WholeDay}, []int{2, 1}},
+		"away, and then a jump": {[]time.Duration{4 * plan.WholeDay, 3650 * plan.WholeDay}, []int{2, 2}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			y := newClockNode(t, 10*time.Minute)
