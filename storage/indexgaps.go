@@ -32,6 +32,10 @@ type indexGaps struct {
 	// before a tenant's active series were last restored from files.
 	sharedGaps uint64
 	restored   map[series.Tenant]uint64
+
+	// A wait for a neighbour opens its gap again and again. renewals counts the times that were only that.
+	renewals        uint64
+	awaitsNeighbour bool
 }
 
 func (g *indexGaps) open(t series.Tenant, now time.Time) {
@@ -54,7 +58,7 @@ func (g *indexGaps) openLocked(t series.Tenant, now time.Time) {
 func (g *indexGaps) epoch() uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.sharedGaps + 1
+	return g.sharedGaps - g.renewals + 1
 }
 
 // beginRestore returns the function to call once all active series of a tenant have been restored from files.
@@ -106,9 +110,14 @@ func (s *Store) observeIndexGaps() {
 	changed := g.layout == nil || !g.layout.Equal(&layout.Assignment)
 	mayHaveFiles := snapshot.Len() > 0 || !s.catalog.Known() || s.catalog.Provisional() // Otherwise all series are in memory.
 	awaitsNeighbour := s.opts.Neighbours != nil && len(s.opts.Neighbours.Unflushed()) > 0
-	if changed && mayHaveFiles || awaitsNeighbour {
+	switch {
+	case changed && mayHaveFiles, awaitsNeighbour != g.awaitsNeighbour:
 		g.openLocked(AllTenants, s.now())
+	case awaitsNeighbour:
+		g.openLocked(AllTenants, s.now())
+		g.renewals++
 	}
+	g.awaitsNeighbour = awaitsNeighbour
 	g.layout = layout
 }
 

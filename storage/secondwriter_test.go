@@ -154,6 +154,29 @@ func TestPastWritersAreReadOnce(t *testing.T) {
 	}
 }
 
+// A replaced node can stay away for days. Its samples can only appear when that ends.
+func TestWaitForNeighbourIsOneEpoch(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, nil)
+	absent := &absentNeighbours{}
+	r.store.opts.Neighbours = absent
+	var epochs []uint64
+	for _, absent.names = range [][]string{nil, {"old"}, {"old"}, {"old"}, nil, nil} {
+		r.store.observeIndexGaps()
+		epochs = append(epochs, r.store.gaps.epoch())
+	}
+	if want := []uint64{1, 2, 2, 2, 3, 3}; !slices.Equal(epochs, want) {
+		t.Errorf("epochs %v, want %v", epochs, want)
+	}
+}
+
+type absentNeighbours struct {
+	Neighbours
+	names []string
+}
+
+func (n *absentNeighbours) Unflushed() []string { return n.names }
+
 func TestSecondWriterOfNativeHistogram(t *testing.T) {
 	t.Parallel()
 	r, now := newRig(t, nil), time.Now().UnixMilli()
