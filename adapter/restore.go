@@ -64,7 +64,7 @@ func (b *backupCommands) restoreAll(ctx context.Context, cfg config.Config, dir 
 	shown := terminal.Show(os.Stderr, "restore", s.Of)
 	r, err := offline.Restore(ctx, cfg, dir, s)
 	shown()
-	if err != nil {
+	if err != nil && !errors.Is(err, offline.ErrNoCatalogCopy) {
 		permanent := errors.Is(err, series.ErrInvalid) || errors.Is(err, series.ErrCorrupt)
 		if !permanent && backup.CheckFinished(dir) != nil {
 			return fmt.Errorf("%w (run the command again to resume the restore)", err)
@@ -93,7 +93,7 @@ func (b *backupCommands) restoreAll(ctx context.Context, cfg config.Config, dir 
 			fmt.Fprintf(stdout, "%s  %d\n", time.UnixMilli(day*series.DayMillis).UTC().Format(time.DateOnly), r.Days[day])
 		}
 	}
-	return printFindings(stdout, "", r.Findings)
+	return errors.Join(printFindings(stdout, "", r.Findings), err)
 }
 
 // warnIfBackupsWouldFail checks a backup directory as the node's user, who may have another ID than on the machine that wrote it.

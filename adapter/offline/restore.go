@@ -66,10 +66,13 @@ func Restore(ctx context.Context, cfg config.Config, dir string, s *backup.Snaps
 	}
 	// Until the bucket has a log, a lost catalog would be rebuilt from the files alone, without deletes, tenants and tokens.
 	if err := Run(ctx, cfg, dir, datadir.Recover, func(d *datadir.Dir) error { return d.Catalog.Checkpoint(ctx) }); err != nil {
-		return r, fmt.Errorf("the store was restored, but its bucket has no copy of the catalog until you start a node: %w", err)
+		return r, fmt.Errorf("%w: %w", ErrNoCatalogCopy, err)
 	}
 	return r, nil
 }
+
+// ErrNoCatalogCopy is the only error of Restore that comes with a complete result.
+var ErrNoCatalogCopy = errors.New("the store was restored, but its bucket has no copy of the catalog until you start a node")
 
 // installCatalog makes the SQLite database at path the configured catalog, and removes the file. In PostgreSQL, the
 // WAL that the file calls walName gets the name of this node.
