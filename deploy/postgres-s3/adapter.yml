@@ -1,5 +1,5 @@
-# Configuration for a node that stores its catalog in PostgreSQL and its data files in S3. Several
-# nodes can share both. Start the node with:
+# Configuration for a node that stores its catalog in PostgreSQL and its data files in S3. For several
+# nodes, see deploy/cluster. Start the node with:
 #
 #   herringbone --config.file=adapter.yml --data.dir=/var/lib/herringbone
 #
@@ -23,8 +23,8 @@ bucket:
   # ca_file: /etc/herringbone/ca.pem
 
 # The catalog lists the data files. Create an empty database, and the node creates its tables on first
-# start. All nodes that share the database must use the same bucket. Nodes cannot see each other's
-# unflushed samples, so send each Prometheus server's writes to one node and query that same node.
+# start. Outside a cluster, only one node can ingest or query. A separate compactor must use the
+# same database and bucket.
 catalog:
   url: postgres://herringbone@db.example.com/herringbone?sslmode=verify-full
   password_file: /etc/herringbone/postgres-password
