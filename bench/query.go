@@ -20,7 +20,6 @@ import (
 
 // question is one request to the query API, the same for every target.
 type question struct {
-	name   string
 	path   string
 	params url.Values
 }

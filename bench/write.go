@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -284,15 +282,4 @@ type writeResult struct {
 	DiskEntries    map[string]int64 `json:"disk_entries,omitempty"`
 	BytesPerSample float64          `json:"bytes_per_sample"`
 	Error          string           `json:"error,omitempty"`
-}
-
-// concurrently runs n clients and collects their latencies and errors.
-func concurrently(n int, client func(i int) ([]time.Duration, error)) ([]time.Duration, error) {
-	times, errs := make([][]time.Duration, n), make([]error, n)
-	var all sync.WaitGroup
-	for i := range n {
-		all.Go(func() { times[i], errs[i] = client(i) })
-	}
-	all.Wait()
-	return slices.Concat(times...), errors.Join(errs...)
 }
