@@ -65,6 +65,7 @@ type otlpPoint struct {
 	samples  int32 // That the converter has yet to deliver.
 	delta    bool
 	checked  bool // It is cumulative, and its resource has a service name but no ID. See series.Entry.CheckedPoint.
+	exact    bool // See series.ExactStart.
 	rejected bool
 }
 
@@ -320,6 +321,9 @@ func (c *otlpConversion) addSample(point int, key []byte, v otlpValue, t int64) 
 	source := otlpSource{point: int32(point), undo: -1}
 	if c.points[point].checked {
 		d.current.checkedPoint = uint32(point) + 1
+		if c.points[point].exact {
+			d.current.checkedPoint |= series.ExactStart
+		}
 	}
 	if c.points[point].delta {
 		undo := len(c.undo)

@@ -311,7 +311,7 @@ func (f *metricFilter) list(at pcommon.Timestamp, bad fault, samples int) bool {
 		})
 	default:
 		checked := f.cumulative && f.sender.mayBeReplica
-		f.points = append(f.points, otlpPoint{time: int64(at), samples: int32(samples), delta: f.delta, checked: checked})
+		f.points = append(f.points, otlpPoint{time: int64(at), samples: int32(samples), delta: f.delta, checked: checked, exact: f.sender.isSDK})
 		return true
 	}
 	return false

@@ -163,7 +163,7 @@ func (k *otlpKeys) setScope(sm pmetric.ScopeMetrics) bool {
 	k.added = k.added[:0]
 	if scope := sm.Scope(); k.promotesScope(scope) {
 		k.add(scopeNameLabel, scope.Name())
-		k.add("otel_scope_version", scope.Version())
+		k.add(scopeVersionLabel, scope.Version())
 		k.add("otel_scope_schema_url", sm.SchemaUrl())
 		for name, v := range scope.Attributes().All() {
 			if !k.addAttribute("otel_scope_"+name, v.AsString()) {

@@ -11,6 +11,7 @@ import (
 type translations struct {
 	labels  map[string]string
 	metrics map[otlptranslator.Metric]translatedMetric
+	scopes  seenScopes // Scratch.
 }
 
 type translatedMetric struct {

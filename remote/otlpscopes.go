@@ -3,6 +3,7 @@ package remote
 import (
 	"iter"
 
+	"github.com/prometheus/otlptranslator"
 	"github.com/prometheus/prometheus/storage/remote/otlptranslator/prometheusremotewrite"
 	"go.opentelemetry.io/collector/pdata/pcommon"
 	"go.opentelemetry.io/collector/pdata/pmetric"
@@ -12,17 +13,23 @@ import (
 
 // This file keeps apart the scopes of a resource that have the same series, such as two modules with a counter "errors". The
 // scope whose name sorts first keeps the series. The data points of the others get the attribute otel_scope_name, so a series
-// without such a conflict has the labels that Prometheus gives it.
+// without such a conflict has the labels that Prometheus gives it. Among the versions of one scope, otel_scope_version does the same.
 //
 // It edits attributes before the conversion, because deltas are summed up by their final series.
 
-const scopeNameLabel = "otel_scope_name"
+const scopeNameLabel, scopeVersionLabel = "otel_scope_name", "otel_scope_version"
+
+type scopeID struct{ name, version string }
+
+func scopeIDOf(sm pmetric.ScopeMetrics) scopeID {
+	return scopeID{sm.Scope().Name(), sm.Scope().Version()}
+}
 
 // scopedMetric is a metric of a filtered request.
 type scopedMetric struct {
 	pmetric.Metric
 	resource pcommon.Map
-	scope    string
+	scope    scopeID
 	plain    **plainMetric // Its place in the plainQueue of its resource.
 }
 
@@ -33,10 +40,18 @@ type scopedPoint struct {
 	attributes uint64
 }
 
+// versionedPoint is a scopedPoint within one scope name. Its resource is one element of the request, because an equal one with
+// another version is usually a replica that has been upgraded.
+type versionedPoint struct {
+	scopedPoint
+	resource pcommon.Map
+	scope    string
+}
+
 // scopedName is equal for the metrics whose series can be the same.
 type scopedName struct{ name, kind, unit string }
 
-// separateScopes adds scopeNameLabel where it is needed. plain has a queue for each resource.
+// separateScopes adds scopeNameLabel and scopeVersionLabel where they are needed. plain has a queue for each resource.
 func (c *otlpConversion) separateScopes(md pmetric.Metrics, plain []plainQueue) error {
 	if c.settings.PromoteScopeMetadata || !hasSeveralScopes(md) {
 		return nil
@@ -46,12 +61,12 @@ func (c *otlpConversion) separateScopes(md pmetric.Metrics, plain []plainQueue) 
 		return err
 	}
 	type claim struct {
-		series     scopedPoint
-		scope      string
+		series     versionedPoint
+		version    string
 		attributes pcommon.Map
 	}
 	var claims []claim
-	owners := map[scopedPoint]string{}
+	firstName, firstVersion := map[scopedPoint]string{}, map[versionedPoint]string{}
 	var resource pcommon.Map
 	var resourceHash string
 	for _, m := range contested {
@@ -65,32 +80,43 @@ func (c *otlpConversion) separateScopes(md pmetric.Metrics, plain []plainQueue) 
 			if err := c.decoder.charge(scopedPointBytes); err != nil {
 				return err
 			}
-			id := scopedPoint{resourceHash, name, c.hashLabels(attributes)}
-			if owner, taken := owners[id]; !taken || m.scope < owner {
-				owners[id] = m.scope
-			}
-			claims = append(claims, claim{id, m.scope, attributes})
+			id := versionedPoint{scopedPoint{resourceHash, name, c.hashLabels(attributes)}, m.resource, m.scope.name}
+			keepFirst(firstName, id.scopedPoint, m.scope.name)
+			keepFirst(firstVersion, id, m.scope.version)
+			claims = append(claims, claim{id, m.scope.version, attributes})
 		}
 	}
 	for _, p := range claims {
-		if p.scope != owners[p.series] && attributeText(p.attributes, scopeNameLabel) == "" {
-			p.attributes.PutStr(scopeNameLabel, p.scope)
-		}
+		labelUnlessFirst(p.attributes, scopeNameLabel, p.series.scope, firstName[p.series.scopedPoint])
+		labelUnlessFirst(p.attributes, scopeVersionLabel, p.version, firstVersion[p.series])
 	}
 	return nil
 }
 
+// keepFirst sets a key to the value that sorts first.
+func keepFirst[K comparable](first map[K]string, key K, value string) {
+	if known, taken := first[key]; !taken || value < known {
+		first[key] = value
+	}
+}
+
+func labelUnlessFirst(attributes pcommon.Map, label, value, first string) {
+	if value != first && attributeText(attributes, label) == "" {
+		attributes.PutStr(label, value)
+	}
+}
+
 // The memory for each metric of a request with several scopes, and for each data point of a contested metric.
-const scopedMetricBytes, scopedPointBytes = 160, 512
+const scopedMetricBytes, scopedPointBytes = 320, 1024
 
 func hasSeveralScopes(md pmetric.Metrics) bool {
-	var first string
+	var first scopeID
 	seen := false
 	for _, rm := range md.ResourceMetrics().All() {
 		for _, sm := range rm.ScopeMetrics().All() {
 			if !seen {
-				first, seen = sm.Scope().Name(), true
-			} else if sm.Scope().Name() != first {
+				first, seen = scopeIDOf(sm), true
+			} else if scopeIDOf(sm) != first {
 				return true
 			}
 		}
@@ -98,19 +124,57 @@ func hasSeveralScopes(md pmetric.Metrics) bool {
 	return false
 }
 
+// seenScopes has the scopes of the metrics of one request. Its memory is reused.
+type seenScopes struct {
+	bySentName map[string]sentMetric
+	byName     map[string]scopeID
+}
+
+type sentMetric struct {
+	otlptranslator.Metric
+	scope scopeID
+}
+
+// add reports whether the metric has the first scope with its translated name.
+func (s *seenScopes) add(m sentMetric, name string) bool {
+	if s.byName == nil {
+		s.bySentName, s.byName = map[string]sentMetric{}, map[string]scopeID{}
+	}
+	s.bySentName[m.Name] = m
+	first, seen := s.byName[name]
+	if !seen {
+		s.byName[name] = m.scope
+	}
+	return !seen || first == m.scope
+}
+
+func (s *seenScopes) reset() {
+	if len(s.bySentName)+len(s.byName) > maxCachedNames {
+		*s = seenScopes{}
+	}
+	clear(s.bySentName)
+	clear(s.byName)
+}
+
 // contestedMetrics returns the metrics whose name occurs in several scopes of the request. Usually there are none.
 func (c *otlpConversion) contestedMetrics(md pmetric.Metrics, plain []plainQueue) ([]scopedMetric, error) {
-	scopes, isContested := map[string]string{}, map[string]bool{}
-	for m := range scopedMetrics(md, plain) {
-		name := c.scopedName(m.Metric).name
-		first, seen := scopes[name]
-		if !seen {
-			if err := c.decoder.charge(scopedMetricBytes); err != nil {
-				return nil, err
+	isContested, seen := map[string]bool{}, &c.keys.translations.scopes
+	defer seen.reset()
+	for i, rm := range md.ResourceMetrics().All() {
+		for _, sm := range rm.ScopeMetrics().All() {
+			scope := scopeIDOf(sm)
+			for _, m := range sm.Metrics().All() {
+				sent := sentMetric{prometheusremotewrite.TranslatorMetricFromOtelMetric(m), scope}
+				if i > 0 && seen.bySentName[sent.Name] == sent { // Most resources repeat an earlier one, and this saves the translation.
+					continue
+				}
+				if err := c.decoder.charge(scopedMetricBytes); err != nil {
+					return nil, err
+				}
+				if name := c.scopedName(m).name; !seen.add(sent, name) {
+					isContested[name] = true
+				}
 			}
-			scopes[name] = m.scope
-		} else if first != m.scope {
-			isContested[name] = true
 		}
 	}
 	if len(isContested) == 0 {
@@ -131,7 +195,7 @@ func scopedMetrics(md pmetric.Metrics, plain []plainQueue) iter.Seq[scopedMetric
 			queue := plain[i]
 			for _, sm := range rm.ScopeMetrics().All() {
 				for _, m := range sm.Metrics().All() {
-					if !yield(scopedMetric{m, rm.Resource().Attributes(), sm.Scope().Name(), &queue[0]}) {
+					if !yield(scopedMetric{m, rm.Resource().Attributes(), scopeIDOf(sm), &queue[0]}) {
 						return
 					}
 					queue = queue[1:]

@@ -110,7 +110,23 @@ func TestOTLPDeltasOfTwoScopesAddUp(t *testing.T) {
 	wantLines(t, store.lines, `{__name__="m"} -1000 100`, `{__name__="m", otel_scope_name="b"} -1000 5`, `{__name__="m"} 0 107`)
 }
 
-// Two versions of a library have the same scope name.
+func TestOTLPScopeVersionsKeepTheirValues(t *testing.T) {
+	t.Parallel()
+	store, r, upgraded := &sampleLog{}, newOTLPRequest(), newOTLPRequest()
+	add := func(r otlpRequest, name, version string, v float64) {
+		addPoint(r.inScope(name).gauge("m"), 0, v)
+		scopes := r.ResourceMetrics().At(0).ScopeMetrics()
+		scopes.At(scopes.Len() - 1).Scope().SetVersion(version)
+	}
+	add(r, "a", "2", 1)
+	add(r, "a", "1", 2)
+	add(r, "b", "3", 3)
+	add(upgraded, "a", "4", 4)
+	upgraded.ResourceMetrics().MoveAndAppendTo(r.ResourceMetrics())
+	export(t, testHandler(t, testOptions(store)), r.Metrics, 0, "")
+	wantLines(t, store.lines, `{__name__="m", otel_scope_version="2"} 0 1`, `{__name__="m"} 0 2`, `{__name__="m", otel_scope_name="b"} 0 3`, `{__name__="m"} 0 4`)
+}
+
 func TestOTLPReportsOverwrittenPoints(t *testing.T) {
 	t.Parallel()
 	h := testHandler(t, testOptions(sinkFunc(func(b *series.Batch) (series.Written, error) {

@@ -45,6 +45,8 @@ type otlpSender struct {
 	job, instance string
 	// mayBeReplica: it has a service name, but no ID. Collectors that poll one database have neither, and rightly share a series.
 	mayBeReplica bool
+	// isSDK: it says that it is one, so the start of a series is fixed. A Collector's receivers can derive that from an uptime.
+	isSDK bool
 }
 
 func senderOf(resource pcommon.Map) otlpSender {
@@ -52,7 +54,10 @@ func senderOf(resource pcommon.Map) otlpSender {
 	if t.instance != "" {
 		return otlpSender{job: t.job, instance: t.instance}
 	}
-	return otlpSender{job: t.job, instance: attributeText(resource, model.InstanceLabel), mayBeReplica: attributeText(resource, serviceName) != ""}
+	return otlpSender{
+		job: t.job, instance: attributeText(resource, model.InstanceLabel),
+		mayBeReplica: attributeText(resource, serviceName) != "", isSDK: attributeText(resource, "telemetry.sdk.name") != "",
+	}
 }
 
 // exportClashes renames the attributes of a data point that clash with the sender's labels, as a scrape does. Keeping only one

@@ -162,6 +162,18 @@ func TestOTLPChecksCumulativePointsWithoutID(t *testing.T) {
 	}
 }
 
+func TestOnlySDKsHaveExactStarts(t *testing.T) {
+	t.Parallel()
+	for resource, want := range map[string]uint32{"service.name=s": 1, "service.name=s telemetry.sdk.name=io.micrometer": 1 | series.ExactStart} {
+		c, r := testConversion(otlpOptionsOf(0)), newOTLPRequest()
+		putAll(r.resource, resource)
+		serviceMetric(r.metric("m"), pmetric.MetricTypeSum)().SetTimestamp(fromNow(0))
+		if err := c.convert(t.Context(), r.Metrics, nil); err != nil || c.decoder.batch.Entries[0].CheckedPoint != want {
+			t.Errorf("%s: %+v, %v", resource, c.decoder.batch.Entries, err)
+		}
+	}
+}
+
 func TestDerivedInstanceIsNoAttributeOfTheSender(t *testing.T) {
 	t.Parallel()
 	c, r := testConversion(otlpOptionsOf(0)), newOTLPRequest()

@@ -16,14 +16,14 @@ func TestCheckedPointsSurviveForwarding(t *testing.T) {
 		n := rng.IntN(20)
 		sent, received := &series.Batch{Entries: make([]series.Entry, n)}, &series.Batch{Entries: make([]series.Entry, n)}
 		for i := range n {
-			sent.Entries[i].CheckedPoint = rng.Uint32N(3)
+			sent.Entries[i].CheckedPoint = []uint32{0, 1, 2, 3 | series.ExactStart}[rng.IntN(4)]
 		}
 		if err := decodeCheckedPoints(encodeCheckedPoints(sent), received); err != nil {
 			t.Fatal(err)
 		}
-		describe := func(b *series.Batch, i int) [2]bool {
+		describe := func(b *series.Batch, i int) [3]bool {
 			point := b.Entries[i].CheckedPoint
-			return [2]bool{point != 0, i > 0 && point == b.Entries[i-1].CheckedPoint}
+			return [3]bool{point != 0, i > 0 && point == b.Entries[i-1].CheckedPoint, point&series.ExactStart != 0}
 		}
 		for i := range n {
 			if describe(sent, i) != describe(received, i) {

@@ -102,24 +102,24 @@ func (h *writerHistory) recordIn(s *head.Series, recorder *head.WriterRecorder) 
 }
 
 // placeBacklog places a point that is earlier than the last stretch. A retry goes where its first attempt went.
-func (h *writerHistory) placeBacklog(start, t int64) destination {
+func (h *writerHistory) placeBacklog(p head.Point) destination {
 	var followsYounger, overlapsOlder, precedesOwn bool
 	for _, run := range h.plain {
 		switch {
-		case head.StartedBefore(start, run.start):
-			followsYounger = followsYounger || t >= run.first
-		case head.StartedBefore(run.start, start):
-			overlapsOlder = overlapsOlder || !head.MayFollow(run.last, start, t)
-		case t < run.first:
+		case p.IsOlderThan(run.start):
+			followsYounger = followsYounger || p.T >= run.first
+		case p.IsYoungerThan(run.start):
+			overlapsOlder = overlapsOlder || !p.MayFollow(run.last)
+		case p.T < run.first:
 			precedesOwn = true
-		case t <= run.last:
+		case p.T <= run.last:
 			return plainSeries
 		}
 	}
 	switch {
-	case h.wasDiverted(start, t):
+	case h.wasDiverted(p.Start, p.T):
 		return divertedSeries
-	case overlapsOlder && (precedesOwn || head.IsEarly(start, t)):
+	case overlapsOlder && (precedesOwn || p.IsEarly()):
 		return earlySeries
 	case overlapsOlder, followsYounger:
 		return divertedSeries
@@ -166,7 +166,7 @@ func undecidedSeries(known *head.Index, b *series.Batch, epoch uint64) (keys [][
 			continue
 		}
 		s := known.Lookup(e.Key)
-		isBacklog := s != nil && s.Fit(start, t) == head.Backlog
+		isBacklog := s != nil && s.Fit(pointOf(e, start, t)) == head.Backlog
 		if isConfirmed := s != nil && s.ConfirmedIn(epoch); isConfirmed && !isBacklog {
 			continue
 		}

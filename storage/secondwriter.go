@@ -38,10 +38,10 @@ func (w *appender) placePoint(entries []series.Entry, known []*head.Series, samp
 	if !head.NamesProcess(start, t) {
 		return plainSeries
 	}
-	to := plainSeries
+	to, point := plainSeries, pointOf(&entries[0], start, t)
 	for _, s := range known[:n] {
 		if s != nil {
-			to = max(to, w.place(s, start, t))
+			to = max(to, w.place(s, point))
 		}
 	}
 	for _, s := range known[:n] {
@@ -57,19 +57,23 @@ func (w *appender) placePoint(entries []series.Entry, known []*head.Series, samp
 	return to
 }
 
+func pointOf(e *series.Entry, start, t int64) head.Point {
+	return head.Point{Start: start, T: t, IsExact: e.CheckedPoint&series.ExactStart != 0}
+}
+
 // place applies head.Series.Fit, with what the stored samples add.
-func (w *appender) place(s *head.Series, start, t int64) destination {
+func (w *appender) place(s *head.Series, p head.Point) destination {
 	if !s.ConfirmedIn(w.past.epoch) {
 		w.past.of(s).recordIn(s, &w.writers)
 		w.writers.Confirm(s, w.past.epoch)
 	}
-	switch s.Fit(start, t) {
+	switch s.Fit(p) {
 	case head.Interleaves:
 		return divertedSeries
 	case head.Early:
 		return earlySeries
 	case head.Backlog:
-		return w.past.ensure(s).placeBacklog(start, t)
+		return w.past.ensure(s).placeBacklog(p)
 	case head.TakesOver:
 		w.past.ensure(s) // The series is about to forget a stretch, in which later points of the batch may fall.
 	}

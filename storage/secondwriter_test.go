@@ -43,6 +43,7 @@ func TestSecondWriter(t *testing.T) {
 		name      string
 		start, t  int64
 		unchecked bool
+		exact     bool
 		setAside  bool
 		early     bool
 	}{
@@ -53,6 +54,9 @@ func TestSecondWriter(t *testing.T) {
 		{name: "a rolling restart", start: now - 30_000, t: now + minute},
 		{name: "a younger process that arrives late", start: now - 30_000, t: now, setAside: true, early: true},
 		{name: "a start that jitters", start: young - 2000, t: now + minute},
+		{name: "a late point whose start jitters", start: young + 2000, t: now - 1},
+		{name: "an SDK that started just before", start: young - 1, t: now + minute, exact: true, setAside: true},
+		{name: "an SDK that started just after", start: young + 1, t: now + minute, exact: true},
 		{name: "a start beyond the jitter", start: young - 2001, t: now + minute, setAside: true},
 		{name: "an older process", start: server, t: now + 1, setAside: true},
 		{name: "an older process at the same time", start: server, t: now, setAside: true},
@@ -81,6 +85,8 @@ func TestSecondWriter(t *testing.T) {
 			b := addChecked(&series.Batch{}, c.start, c.t, c.name)
 			if c.unchecked {
 				b.Entries[0].CheckedPoint = 0
+			} else if c.exact {
+				b.Entries[0].CheckedPoint |= series.ExactStart
 			}
 			// A node of 0.11.0 needs the rejection.
 			w := r.append(b)
@@ -106,6 +112,18 @@ func TestLongRunningReplicaDoesNotTakeOver(t *testing.T) {
 		if w := r.append(addChecked(&series.Batch{}, now-3*series.DayMillis, now+1, "m")); !w.StoredAny() {
 			t.Errorf("%s: the first replica lost the series", state)
 		}
+	}
+}
+
+// A receiver that computes its start from an uptime keeps one series, in any order.
+func TestVaryingStartIsOneProcess(t *testing.T) {
+	t.Parallel()
+	r, rng, now := newRig(t, nil), seeded(t), time.Now().UnixMilli()
+	for _, i := range rng.Perm(40) {
+		if w := r.append(addChecked(&series.Batch{}, now-series.DayMillis+rng.Int64N(1000), now-int64(i)*60_000, "m")); !w.StoredAny() {
+			t.Fatalf("point %d: %+v", i, w)
+		}
+		r.rearrange(rng.IntN(20))
 	}
 }
 

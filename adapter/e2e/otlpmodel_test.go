@@ -52,12 +52,13 @@ type modelExport struct {
 type modelService struct {
 	seed      uint64
 	processes []modelProcess
+	isSDK     bool // Its resource says so, and its processes can start within a second.
 	isSimple  bool // It has one process at a time.
 }
 
 func newModelService(id int, serviceSeed uint64) (s modelService, deliveries []modelExport) {
 	rng := rand.New(rand.NewPCG(serviceSeed, 0))
-	s = modelService{seed: serviceSeed, isSimple: rng.IntN(4) == 0}
+	s = modelService{seed: serviceSeed, isSDK: rng.IntN(2) == 0, isSimple: rng.IntN(4) == 0}
 	start := -rng.IntN(2) * 10 * 24 * 3600
 	for len(s.processes) < 8 && start < writerModelSeconds-60 {
 		life := []int{4, 60 + rng.IntN(600), 2 * writerModelSeconds}[rng.IntN(3)]
@@ -84,6 +85,8 @@ func newModelService(id int, serviceSeed uint64) (s modelService, deliveries []m
 			start = stop + 1 + rng.IntN(300)
 		case start < -24*3600 && rng.IntN(2) == 0:
 			start += 24 * 3600
+		case s.isSDK && rng.IntN(3) == 0:
+			start++
 		default:
 			start = max(start, 0) + 3 + rng.IntN(600)
 		}
@@ -106,6 +109,9 @@ func (m *writerModel) send(n *runningNode, exports []modelExport) {
 	for _, e := range exports {
 		resource := request.Metrics().ResourceMetrics().AppendEmpty()
 		resource.Resource().Attributes().PutStr("service.name", fmt.Sprint("service-", e.service))
+		if m.services[e.service].isSDK {
+			resource.Resource().Attributes().PutStr("telemetry.sdk.name", "model")
+		}
 		metric := resource.ScopeMetrics().AppendEmpty().Metrics().AppendEmpty()
 		metric.SetName("model.requests")
 		metric.SetEmptySum().SetAggregationTemporality(pmetric.AggregationTemporalityCumulative)

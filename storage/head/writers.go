@@ -20,23 +20,40 @@ import "herringbone/storage/series"
 
 // These are in milliseconds.
 const (
-	// StartTolerance allows for senders that compute the start from an uptime in whole seconds.
+	// StartTolerance allows for senders that compute the start from an uptime in whole seconds. It must not apply to SDKs:
+	// many take the start of a series from its first use, which replicas behind a load balancer have at nearly the same time.
 	StartTolerance = 2000
 	// maxHandover is how long after its start a process can take over from one that is still writing. Its first value then counts
 	// as an increase, which would be a spike for a replica that has been running for days. A later process is diverted.
 	maxHandover = 5 * 60 * 1000
 )
 
-// MayFollow reports whether a point of a younger process may come after the last sample of an older one, which is at olderLast.
-func MayFollow(olderLast, start, t int64) bool {
-	return t > olderLast && olderLast <= start+maxHandover
+// Point is the times of a data point, for which NamesProcess is true.
+type Point struct {
+	Start, T int64
+	IsExact  bool // See series.ExactStart.
 }
 
-// IsEarly reports whether a process may still take over after a point for which MayFollow is false.
-func IsEarly(start, t int64) bool { return t <= start+maxHandover }
+func (p Point) tolerance() int64 {
+	if p.IsExact {
+		return 0
+	}
+	return StartTolerance
+}
 
-// StartedBefore reports whether two start timestamps belong to different processes, of which a is the older.
-func StartedBefore(a, b int64) bool { return a < b-StartTolerance }
+// IsOlderThan reports whether the point's process started before another.
+func (p Point) IsOlderThan(start int64) bool { return p.Start < start-p.tolerance() }
+
+// IsYoungerThan reports whether the point's process started after another.
+func (p Point) IsYoungerThan(start int64) bool { return p.Start > start+p.tolerance() }
+
+// MayFollow reports whether the point may come after the last sample of an older process.
+func (p Point) MayFollow(olderLast int64) bool {
+	return p.T > olderLast && olderLast <= p.Start+maxHandover
+}
+
+// IsEarly reports whether the process may still take over after a point for which MayFollow is false.
+func (p Point) IsEarly() bool { return p.T <= p.Start+maxHandover }
 
 // NamesProcess reports whether a sample's start timestamp is set and possible.
 func NamesProcess(start, t int64) bool { return start != 0 && start <= t }
@@ -58,7 +75,7 @@ func (s *Series) lastStretch() stretch {
 
 // with returns the last stretch of a series that also has the given sample.
 func (last stretch) with(start, t int64) stretch {
-	isOtherProcess := StartedBefore(last.start, start) || StartedBefore(start, last.start)
+	isOtherProcess := start != last.start // If it only varies, its late points needlessly count as a backlog.
 	isNewest := t > last.newest || t == last.newest && start > last.start
 	switch {
 	case last.start == 0:
@@ -84,22 +101,22 @@ const (
 	Interleaves            // Its process ran at the same time as another, which has the series.
 )
 
-// Fit places a point for which NamesProcess is true.
-func (s *Series) Fit(start, t int64) Fit {
+// Fit places a point.
+func (s *Series) Fit(p Point) Fit {
 	switch last := s.lastStretch(); {
 	case last.start == 0:
 		return Continues
-	case StartedBefore(last.start, start):
-		if MayFollow(last.newest, start, t) {
+	case p.IsYoungerThan(last.start):
+		if p.MayFollow(last.newest) {
 			return TakesOver
 		}
-		if IsEarly(start, t) {
+		if p.IsEarly() {
 			return Early
 		}
 		return Interleaves
-	case t <= last.after:
+	case p.T <= last.after:
 		return Backlog
-	case StartedBefore(start, last.start):
+	case p.IsOlderThan(last.start):
 		return Interleaves
 	}
 	return Continues

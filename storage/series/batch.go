@@ -64,7 +64,7 @@ type Entry struct {
 	Exemplars  int32
 	// CheckedPoint, unless it is 0, makes the store set the entry aside if it would interleave two processes in its series (see
 	// head/writers.go). Such an entry has at most one sample or histogram. Consecutive entries with the same number come
-	// from one data point, and are set aside together.
+	// from one data point, and are set aside together. The number can have the bit ExactStart.
 	CheckedPoint uint32
 }
 

@@ -8,6 +8,9 @@ import (
 
 // This file has what the store and the write pipeline share about entries with a CheckedPoint.
 
+// ExactStart is set in the CheckedPoint of a sender that never varies the start timestamp of a series.
+const ExactStart uint32 = 1 << 31
+
 // FirstTimes returns the start and the timestamp of the entry's first sample or histogram, or zeros if it has none. The lists
 // begin with the entry's own.
 func (e *Entry) FirstTimes(samples []Sample, histograms []Histogram) (start, t int64) {
