@@ -66,8 +66,7 @@ func (s *session) dialogue(ctx context.Context) error {
 	return nil
 }
 
-// editorOutput returns where the prompt goes, and whether the editor can work there. It waits for the terminal to report the
-// cursor's position, which a file or a terminal without escape sequences never does.
+// editorOutput returns where the prompt goes, and whether the editor can work there, which needs escape sequences.
 func (s *session) editorOutput() (_ io.Writer, canEdit bool) {
 	out := s.opts.Out
 	if s.opts.In == os.Stdin && !IsTerminal(out) {
@@ -116,13 +115,14 @@ func (s *session) openTerminal(ctx context.Context) (*readline.Instance, error) 
 		s.opts.HistoryFile = ""
 	}
 	out, canEdit := s.editorOutput()
+	screen := &cursorAnswerer{in: s.opts.In, out: out}
 	config := &readline.Config{
-		Stdin:             s.opts.In,
+		Stdin:             screen,
 		HistoryFile:       s.opts.HistoryFile,
 		HistoryLimit:      10_000,
 		HistorySearchFold: true,
 		AutoComplete:      &completer{session: s, ctx: ctx},
-		Stdout:            out,
+		Stdout:            screen,
 		Stderr:            s.opts.Err,
 		EOFPrompt:         "\n",
 	}

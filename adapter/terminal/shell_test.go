@@ -374,9 +374,6 @@ type terminal struct {
 func (tm *terminal) Write(p []byte) (int, error) {
 	tm.mu.Lock()
 	defer tm.mu.Unlock()
-	if bytes.Contains(p, []byte("\x1b[6n")) { // A request for the cursor's position.
-		go func() { _, _ = io.WriteString(tm.keys, "\x1b[1;1R") }() // It fails if the shell has ended.
-	}
 	tm.seen.Write(p)
 	tm.cond.Broadcast()
 	return len(p), nil
@@ -535,7 +532,6 @@ func TestDialogue(t *testing.T) {
 	}
 }
 
-// The editor would wait for a file to report its cursor's position.
 func TestRedirectedDialogueHasNoEditor(t *testing.T) {
 	var results, messages strings.Builder
 	s := &session{opts: Options{In: os.Stdin, Out: &results, Err: &messages}}
