@@ -188,7 +188,7 @@ func (h *history) elect() {
 
 // predict applies a request to the model, and returns how many samples have each outcome.
 func (h *history) predict(f writeFormat, list []sent) map[string]int {
-	outcomes, seen := map[string]int{}, map[string]bool{}
+	outcomes, values := map[string]int{}, map[string][]uint64{}
 	for _, s := range list {
 		b, standby := labels.NewBuilder(s.labels).Del("pod"), false
 		if !f.imported {
@@ -211,15 +211,24 @@ func (h *history) predict(f writeFormat, list []sent) map[string]int {
 			case metric == "capped" && s.labels.Has("host"), len(s.labels.Get("host")) > 40:
 				outcome = "limit"
 			default:
-				if seen[slot] {
-					outcome = "overwritten"
+				values[slot], stored.points = append(values[slot], p.bits), append(stored.points, p)
+				if len(values[slot]) > 1 {
+					continue // It replaces one that is counted below.
 				}
-				seen[slot], stored.points = true, append(stored.points, p)
 			}
 			outcomes[outcome]++
 		}
 		if len(stored.points) > 0 {
 			h.model.write([]sent{stored})
+		}
+	}
+	for _, all := range values {
+		for _, replaced := range all[:len(all)-1] {
+			if f.name == "OTLP" && replaced != all[len(all)-1] {
+				outcomes["untranslated"]++
+			} else {
+				outcomes["overwritten"]++
+			}
 		}
 	}
 	return outcomes
@@ -256,7 +265,7 @@ func (h *history) write(f writeFormat, list []sent) {
 		h.outcomes[outcome] += n
 	}
 	acknowledged := want["stored"] + want["overwritten"] + want["deduplicated"] + want["dropped"]
-	rejected := want["too_far_in_future"] + want["older_than_retention"] + want["limit"]
+	rejected := want["too_far_in_future"] + want["older_than_retention"] + want["limit"] + want["untranslated"]
 	status, header, body := h.postWrite(f, list)
 	wantStatus := http.StatusNoContent
 	switch {
