@@ -64,8 +64,7 @@ type otlpPoint struct {
 	time     int64 // In nanoseconds.
 	samples  int32 // That the converter has yet to deliver.
 	delta    bool
-	checked  bool // It is cumulative, and its resource has a service name but no ID. See series.Entry.CheckedPoint.
-	exact    bool // See series.ExactStart.
+	start    startKind // Unless it is ignored, the store checks the point. See series.Entry.CheckedPoint.
 	rejected bool
 }
 
@@ -319,9 +318,9 @@ func (c *otlpConversion) addSample(point int, key []byte, v otlpValue, t int64) 
 		return false, err
 	}
 	source := otlpSource{point: int32(point), undo: -1}
-	if c.points[point].checked {
+	if start := c.points[point].start; start != ignoredStart {
 		d.current.checkedPoint = uint32(point) + 1
-		if c.points[point].exact {
+		if start == exactStart {
 			d.current.checkedPoint |= series.ExactStart
 		}
 	}

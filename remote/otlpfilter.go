@@ -50,13 +50,13 @@ func (c *otlpConversion) filterResource(rm pmetric.ResourceMetrics, unfiltered p
 	}
 	filtered := unfiltered[:0] // Writing never overtakes reading.
 	rm.ScopeMetrics().RemoveIf(func(sm pmetric.ScopeMetrics) bool {
-		inherited := ofResource
+		inherited, starts := ofResource, sender.startKind(sm.Scope().Name())
 		if inherited.reason == "" {
 			inherited = checkSize("the scope", sm.Scope().Attributes(), sm.Scope().Name(), sm.Scope().Version(), sm.SchemaUrl())
 		}
 		sm.Metrics().RemoveIf(func(m pmetric.Metric) bool {
 			before := len(c.points)
-			f := metricFilter{otlpConversion: c, metric: m, sender: sender, fault: inherited}
+			f := metricFilter{otlpConversion: c, metric: m, sender: sender, starts: starts, fault: inherited}
 			plain := unfiltered.pop()
 			if f.filter(); plain != nil {
 				plain.points = slices.DeleteFunc(plain.points, func(p plainPoint) bool { return !f.list(p.time, f.fault, f.plainSamples(plain, &p)) })
@@ -116,6 +116,7 @@ type metricFilter struct {
 	*otlpConversion
 	metric     pmetric.Metric
 	sender     otlpSender
+	starts     startKind
 	fault      fault // Of all its points.
 	delta      bool  // Its points are to be summed up.
 	cumulative bool  // As it was sent.
@@ -310,8 +311,11 @@ func (f *metricFilter) list(at pcommon.Timestamp, bad fault, samples int) bool {
 			return fmt.Sprintf("timestamp %s is more than %v in the future", time.UnixMilli(ms).UTC().Format(time.RFC3339), f.decoder.ahead)
 		})
 	default:
-		checked := f.cumulative && f.sender.mayBeReplica
-		f.points = append(f.points, otlpPoint{time: int64(at), samples: int32(samples), delta: f.delta, checked: checked, exact: f.sender.isSDK})
+		point := otlpPoint{time: int64(at), samples: int32(samples), delta: f.delta}
+		if f.cumulative {
+			point.start = f.starts
+		}
+		f.points = append(f.points, point)
 		return true
 	}
 	return false

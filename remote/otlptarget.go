@@ -45,8 +45,7 @@ type otlpSender struct {
 	job, instance string
 	// mayBeReplica: it has a service name, but no ID. Collectors that poll one database have neither, and rightly share a series.
 	mayBeReplica bool
-	// isSDK: it says that it is one, so the start of a series is fixed. A Collector's receivers can derive that from an uptime.
-	isSDK bool
+	isSDK        bool // It says that it is one.
 }
 
 func senderOf(resource pcommon.Map) otlpSender {
@@ -58,6 +57,28 @@ func senderOf(resource pcommon.Map) otlpSender {
 		job: t.job, instance: attributeText(resource, model.InstanceLabel),
 		mayBeReplica: attributeText(resource, serviceName) != "", isSDK: attributeText(resource, "telemetry.sdk.name") != "",
 	}
+}
+
+// startKind says what the start timestamps of a scope's cumulative points tell about their process.
+type startKind uint8
+
+const (
+	ignoredStart     startKind = iota
+	approximateStart           // See head.StartTolerance.
+	exactStart                 // See series.ExactStart.
+)
+
+// startKind relies on SDKs keeping the start of a series fixed, and on their API requiring a name for each scope. The receivers of a
+// Collector are not processes that count: they poll one, and can derive its start from an uptime and the time of a slow response.
+func (s otlpSender) startKind(scope string) startKind {
+	isFromCollector := strings.Contains(scope, "opentelemetry-collector") || strings.HasPrefix(scope, "otelcol/")
+	switch {
+	case !s.mayBeReplica, isFromCollector && strings.Contains(scope, "receiver"):
+		return ignoredStart
+	case s.isSDK, scope != "":
+		return exactStart
+	}
+	return approximateStart
 }
 
 // exportClashes renames the attributes of a data point that clash with the sender's labels, as a scrape does. Keeping only one

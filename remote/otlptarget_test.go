@@ -164,12 +164,21 @@ func TestOTLPChecksCumulativePointsWithoutID(t *testing.T) {
 
 func TestOnlySDKsHaveExactStarts(t *testing.T) {
 	t.Parallel()
-	for resource, want := range map[string]uint32{"service.name=s": 1, "service.name=s telemetry.sdk.name=io.micrometer": 1 | series.ExactStart} {
-		c, r := testConversion(otlpOptionsOf(0)), newOTLPRequest()
-		putAll(r.resource, resource)
-		serviceMetric(r.metric("m"), pmetric.MetricTypeSum)().SetTimestamp(fromNow(0))
-		if err := c.convert(t.Context(), r.Metrics, nil); err != nil || c.decoder.batch.Entries[0].CheckedPoint != want {
-			t.Errorf("%s: %+v, %v", resource, c.decoder.batch.Entries, err)
+	for _, c := range []struct {
+		resource, scope string
+		want            uint32
+	}{
+		{"service.name=s", "", 1},
+		{"service.name=s telemetry.sdk.name=io.micrometer", "", 1 | series.ExactStart},
+		{"service.name=s", "shop.receiver", 1 | series.ExactStart},
+		{"service.name=s", "github.com/open-telemetry/opentelemetry-collector-contrib/receiver/mysqlreceiver", 0},
+		{"service.name=s", "otelcol/redisreceiver", 0},
+	} {
+		conversion, r := testConversion(otlpOptionsOf(0)), newOTLPRequest()
+		putAll(r.resource, c.resource)
+		serviceMetric(r.inScope(c.scope).metric("m"), pmetric.MetricTypeSum)().SetTimestamp(fromNow(0))
+		if err := conversion.convert(t.Context(), r.Metrics, nil); err != nil || conversion.decoder.batch.Entries[0].CheckedPoint != c.want {
+			t.Errorf("%+v: %+v, %v", c, conversion.decoder.batch.Entries, err)
 		}
 	}
 }
