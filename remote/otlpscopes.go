@@ -2,6 +2,7 @@ package remote
 
 import (
 	"iter"
+	"slices"
 
 	"github.com/prometheus/otlptranslator"
 	"github.com/prometheus/prometheus/storage/remote/otlptranslator/prometheusremotewrite"
@@ -31,6 +32,10 @@ type scopedMetric struct {
 	resource pcommon.Map
 	scope    scopeID
 	plain    **plainMetric // Its place in the plainQueue of its resource.
+
+	// contestedMetrics sets these.
+	name         scopedName
+	resourceHash string
 }
 
 // scopedPoint identifies the series of a data point, whatever its scope.
@@ -56,8 +61,12 @@ func (c *otlpConversion) separateScopes(md pmetric.Metrics, plain []plainQueue) 
 	if c.settings.PromoteScopeMetadata || !hasSeveralScopes(md) {
 		return nil
 	}
-	contested, err := c.contestedMetrics(md, plain)
-	if err != nil || len(contested) == 0 {
+	shared, err := c.sharedNames(md)
+	if err != nil || len(shared) == 0 {
+		return err
+	}
+	contested, err := c.contestedMetrics(md, plain, shared)
+	if err != nil {
 		return err
 	}
 	type claim struct {
@@ -67,20 +76,14 @@ func (c *otlpConversion) separateScopes(md pmetric.Metrics, plain []plainQueue) 
 	}
 	var claims []claim
 	firstName, firstVersion := map[scopedPoint]string{}, map[versionedPoint]string{}
-	var resource pcommon.Map
-	var resourceHash string
 	for _, m := range contested {
-		if m.resource != resource {
-			resource, resourceHash = m.resource, hashAttributes(m.resource)
-		}
 		(*m.plain).restore(m.Metric) // The estimate of scanOTLP covers that.
 		*m.plain = nil
-		name := c.scopedName(m.Metric)
 		for attributes := range pointAttributes(m.Metric) {
 			if err := c.decoder.charge(scopedPointBytes); err != nil {
 				return err
 			}
-			id := versionedPoint{scopedPoint{resourceHash, name, c.hashLabels(attributes)}, m.resource, m.scope.name}
+			id := versionedPoint{scopedPoint{m.resourceHash, m.name, c.hashLabels(attributes)}, m.resource, m.scope.name}
 			keepFirst(firstName, id.scopedPoint, m.scope.name)
 			keepFirst(firstVersion, id, m.scope.version)
 			claims = append(claims, claim{id, m.scope.version, attributes})
@@ -141,11 +144,7 @@ func (s *seenScopes) add(m sentMetric, name string) bool {
 		s.bySentName, s.byName = map[string]sentMetric{}, map[string]scopeID{}
 	}
 	s.bySentName[m.Name] = m
-	first, seen := s.byName[name]
-	if !seen {
-		s.byName[name] = m.scope
-	}
-	return !seen || first == m.scope
+	return !differs(s.byName, name, m.scope)
 }
 
 func (s *seenScopes) reset() {
@@ -156,9 +155,9 @@ func (s *seenScopes) reset() {
 	clear(s.byName)
 }
 
-// contestedMetrics returns the metrics whose name occurs in several scopes of the request. Usually there are none.
-func (c *otlpConversion) contestedMetrics(md pmetric.Metrics, plain []plainQueue) ([]scopedMetric, error) {
-	isContested, seen := map[string]bool{}, &c.keys.translations.scopes
+// sharedNames returns the metric names that occur in several scopes of the request. Usually there are none.
+func (c *otlpConversion) sharedNames(md pmetric.Metrics) (map[string]bool, error) {
+	shared, seen := map[string]bool{}, &c.keys.translations.scopes
 	defer seen.reset()
 	for i, rm := range md.ResourceMetrics().All() {
 		for _, sm := range rm.ScopeMetrics().All() {
@@ -172,21 +171,54 @@ func (c *otlpConversion) contestedMetrics(md pmetric.Metrics, plain []plainQueue
 					return nil, err
 				}
 				if name := c.scopedName(m).name; !seen.add(sent, name) {
-					isContested[name] = true
+					shared[name] = true
 				}
 			}
 		}
 	}
-	if len(isContested) == 0 {
-		return nil, nil
+	return shared, nil
+}
+
+// contestedMetrics returns the metrics with a shared name whose scopes belong to one resource. In the batch of a gateway, they
+// mostly belong to different services, whose data points need not be looked at.
+func (c *otlpConversion) contestedMetrics(md pmetric.Metrics, plain []plainQueue, shared map[string]bool) ([]scopedMetric, error) {
+	type ofResource struct{ hash, name string }
+	type ofScope struct {
+		resource    pcommon.Map
+		scope, name string
 	}
-	var contested []scopedMetric
+	names, versions, isContested := map[ofResource]string{}, map[ofScope]string{}, map[ofResource]bool{}
+	var candidates []scopedMetric
 	for m := range scopedMetrics(md, plain) {
-		if isContested[c.scopedName(m.Metric).name] {
-			contested = append(contested, m)
+		if m.name = c.scopedName(m.Metric); !shared[m.name.name] {
+			continue
+		}
+		if err := c.decoder.charge(2 * scopedMetricBytes); err != nil {
+			return nil, err
+		}
+		if n := len(candidates); n > 0 && candidates[n-1].resource == m.resource {
+			m.resourceHash = candidates[n-1].resourceHash
+		} else {
+			m.resourceHash = hashAttributes(m.resource)
+		}
+		candidates = append(candidates, m)
+		id := ofResource{m.resourceHash, m.name.name}
+		otherName := differs(names, id, m.scope.name)
+		otherVersion := differs(versions, ofScope{m.resource, m.scope.name, m.name.name}, m.scope.version)
+		if otherName || otherVersion {
+			isContested[id] = true
 		}
 	}
-	return contested, nil
+	return slices.DeleteFunc(candidates, func(m scopedMetric) bool { return !isContested[ofResource{m.resourceHash, m.name.name}] }), nil
+}
+
+// differs reports whether a key has had another value. It remembers the first.
+func differs[K, V comparable](first map[K]V, key K, value V) bool {
+	known, seen := first[key]
+	if !seen {
+		first[key] = value
+	}
+	return seen && known != value
 }
 
 func scopedMetrics(md pmetric.Metrics, plain []plainQueue) iter.Seq[scopedMetric] {
@@ -195,7 +227,7 @@ func scopedMetrics(md pmetric.Metrics, plain []plainQueue) iter.Seq[scopedMetric
 			queue := plain[i]
 			for _, sm := range rm.ScopeMetrics().All() {
 				for _, m := range sm.Metrics().All() {
-					if !yield(scopedMetric{m, rm.Resource().Attributes(), scopeIDOf(sm), &queue[0]}) {
+					if !yield(scopedMetric{Metric: m, resource: rm.Resource().Attributes(), scope: scopeIDOf(sm), plain: &queue[0]}) {
 						return
 					}
 					queue = queue[1:]

@@ -95,6 +95,25 @@ func TestOTLPScopesOfOtherSendersDoNotCollide(t *testing.T) {
 	wantLines(t, store.lines, `{__name__="m", instance="1"} 0 1`, `{__name__="m", instance="2"} 0 2`)
 }
 
+// The services behind a gateway use different libraries and versions. Their data points must stay on the fast path.
+func TestOTLPScopesOfOtherSendersAreNotContested(t *testing.T) {
+	t.Parallel()
+	md := pmetric.NewMetrics()
+	for _, scope := range []scopeID{{"a", "1"}, {"a", "2"}, {"b", "1"}} {
+		r := newOTLPRequest()
+		r.resource.PutStr("service.name", scope.name)
+		addPoint(r.gauge("m"), 0, 1)
+		own := r.ResourceMetrics().At(0).ScopeMetrics().At(0).Scope()
+		own.SetName(scope.name)
+		own.SetVersion(scope.version)
+		r.ResourceMetrics().MoveAndAppendTo(md.ResourceMetrics())
+	}
+	contested, err := testConversion(otlpOptionsOf(0)).contestedMetrics(md, []plainQueue{{nil}, {nil}, {nil}}, map[string]bool{"m": true})
+	if err != nil || len(contested) > 0 {
+		t.Errorf("%d metrics are contested, error %v", len(contested), err)
+	}
+}
+
 // An idle scope sends no deltas, so two scopes collide only in some requests.
 func TestOTLPDeltasOfTwoScopesAddUp(t *testing.T) {
 	t.Parallel()
