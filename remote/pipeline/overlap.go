@@ -88,6 +88,17 @@ func (m *marks) add(b *series.Batch, it item) {
 
 func (m *marks) isEmpty() bool { return m.samples == nil }
 
+func (m *marks) count() (n int) {
+	for _, list := range [][]bool{m.samples, m.histograms} {
+		for _, isMarked := range list {
+			if isMarked {
+				n++
+			}
+		}
+	}
+	return n
+}
+
 func (m *marks) has(it item) bool {
 	return !m.isEmpty() && (it.kind == kindSample && m.samples[it.index] || it.kind == kindHistogram && m.histograms[it.index])
 }

@@ -105,20 +105,24 @@ func (c *overlapCheck) removeMarked() error {
 		return nil
 	}
 	w := c.w
-	reject := func(e *series.Entry, it item, cause string) fate {
+	reject := func(e *series.Entry, it item, cause, remedy string) fate {
 		return w.reject(e, series.ReasonUntranslated, 1, func() string {
-			return fmt.Sprintf("%s at %s, as those of two HA replicas do. To store both, pass --keep-overlap (X-Herringbone-Overlap: keep): %s",
-				cause, time.UnixMilli(it.t).UTC().Format(time.RFC3339), Describe(e.Key))
+			return fmt.Sprintf("%s at %s. %s, pass --keep-overlap (X-Herringbone-Overlap: keep): %s",
+				cause, time.UnixMilli(it.t).UTC().Format(time.RFC3339), remedy, Describe(e.Key))
 		})
 	}
+	// A batch of blocks is from one server. If most of its overlap proves that to be another replica, so is the rest, such as
+	// that of short-lived series.
+	isOtherReplica := c.covered.count() >= c.undecided.count()
 	return w.filter(nil, func(e *series.Entry, it item) fate {
+		isDuplicate := c.covered.has(it) || isOtherReplica
 		switch {
 		case c.merged.has(it):
-			return reject(e, it, "two series get the same labels, and their samples interleave")
+			return reject(e, it, "two series get the same labels, and their samples interleave", "If they are not HA replicas")
 		case !c.covered.has(it) && !c.undecided.has(it):
 			return kept
-		case !c.covered.has(it) || w.Overlap == OverlapReject:
-			return reject(e, it, "imported and stored samples would interleave")
+		case !isDuplicate || w.Overlap == OverlapReject:
+			return reject(e, it, "imported and stored samples would interleave", "A second HA replica needs no action. Otherwise")
 		case it.kind == kindSample:
 			w.result.Skipped.Samples++
 		default:

@@ -292,3 +292,25 @@ func TestFailedReadDeliversNoPartialSeries(t *testing.T) {
 		t.Error("the read succeeded")
 	}
 }
+
+// Every real pair has pods that live too briefly to prove anything.
+func TestProvenReplicaDecidesItsShortSeries(t *testing.T) {
+	t.Parallel()
+	for _, withSteady := range []bool{false, true} {
+		s := newOverlapStore(t)
+		replica := func(offset int64) *series.Batch {
+			b := addScrapes(&series.Batch{}, "brief", overlapStart+offset, 8, 1)
+			if withSteady {
+				addScrapes(b, "steady", overlapStart+offset, 40, 1)
+			}
+			return b
+		}
+		s.write(OverlapIgnore, replica(0))
+		b := replica(overlapScrape / 2)
+		b.Origin = series.OriginImport
+		written, err := s.pipeline.Write(t.Context(), Write{Tenant: series.DefaultTenant, Batch: b, Overlap: OverlapSkip})
+		if err != nil || written.Partial() == withSteady || written.StoredAny() {
+			t.Errorf("with a steady series %t: %+v, %v", withSteady, written, err)
+		}
+	}
+}
