@@ -255,6 +255,9 @@ type completer struct {
 // length of the word so far.
 func (c *completer) Do(line []rune, pos int) ([][]rune, int) {
 	text := string(line[:pos])
+	if strings.TrimSpace(text) == "" { // It is indentation, probably pasted. A list of all names would take the next keys for paging.
+		return [][]rune{[]rune(" ")}, 0
+	}
 	word := text[wordStart(text):]
 	var out [][]rune
 	for _, candidate := range c.candidates(string(line)) {

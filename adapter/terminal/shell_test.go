@@ -554,15 +554,13 @@ func TestComplete(t *testing.T) {
 		{`SELECT * FROM "SHO`, []string{`W TABLES" `}},
 		{`SELECT sec`, []string{"ond "}},
 		{`SELECT x FROM "SHOW TABLES" WHERE "DE`, []string{`SCRIBE ""SHOW TABLES""" `}},
-		{"", nil},
+		{"", []string{" "}},
+		{" ", []string{" "}},
 	} {
 		var got []string
 		suffixes, _ := c.Do([]rune(tt.line), len([]rune(tt.line)))
 		for _, s := range suffixes {
 			got = append(got, string(s))
-		}
-		if tt.line == "" {
-			got = nil // Everything.
 		}
 		if diff := cmp.Diff(tt.want, got); diff != "" {
 			t.Errorf("%q: %s", tt.line, diff)
