@@ -66,8 +66,9 @@ type overlapCheck struct {
 	reader storedReader
 	items  []item // Scratch.
 
-	covered   marks // By index in w.batch, as are the next two.
+	covered   marks // By index in w.batch, as are the next three.
 	undecided marks // See cover and mayBeCovered.
+	distant   marks // Those of undecided without a stored sample within OverlapMargin.
 	merged    marks // See markMerged.
 	replacing marks // By index in Write.Batch, because later stages filter w.batch.
 }

@@ -18,18 +18,24 @@ func (c *overlapCheck) markCovered(own []item, stored *series.Samples) {
 	if covered == nil {
 		return
 	}
-	marked := &c.undecided
-	if isProven {
-		marked = &c.covered
-	}
 	i := 0
 	for _, it := range own {
 		if it.t != times[i] {
 			i++
 		}
-		if covered[i] {
-			marked.add(c.w.batch, it)
+		switch {
+		case covered[i] && isProven:
+			c.covered.add(c.w.batch, it)
+		case covered[i]:
+			c.addUndecided(it, stored)
 		}
+	}
+}
+
+func (c *overlapCheck) addUndecided(it item, stored *series.Samples) {
+	c.undecided.add(c.w.batch, it)
+	if from, to := stored.Range(it.t-OverlapMargin, it.t+OverlapMargin); from == to {
+		c.distant.add(c.w.batch, it)
 	}
 }
 
@@ -55,7 +61,7 @@ func hasContext(stored *series.Samples, t int64) bool {
 func (c *overlapCheck) markUndecided(s *importedSeries, stored *series.Samples) error {
 	for _, it := range c.sortedItems(s.entries...) {
 		if mayBeCovered(stored.Times, it.t) {
-			c.undecided.add(c.w.batch, it)
+			c.addUndecided(it, stored)
 		}
 	}
 	return nil
@@ -112,10 +118,10 @@ func (c *overlapCheck) removeMarked() error {
 		})
 	}
 	// A batch of blocks is from one server. If most of its overlap proves that to be another replica, so is the rest, such as
-	// that of short-lived series.
+	// that of short-lived series. But a sample far from all stored ones may have been pushed to this replica alone.
 	isOtherReplica := c.covered.count() >= c.undecided.count()
 	return w.filter(nil, func(e *series.Entry, it item) fate {
-		isDuplicate := c.covered.has(it) || isOtherReplica
+		isDuplicate := c.covered.has(it) || isOtherReplica && !c.distant.has(it)
 		switch {
 		case c.merged.has(it):
 			return reject(e, it, "two series get the same labels, and their samples interleave", "If they are not HA replicas")

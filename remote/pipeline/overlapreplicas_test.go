@@ -314,3 +314,16 @@ func TestProvenReplicaDecidesItsShortSeries(t *testing.T) {
 		}
 	}
 }
+
+func TestProvenReplicaKeepsItsOwnEvents(t *testing.T) {
+	t.Parallel()
+	const hour = 3_600_000
+	s := newOverlapStore(t)
+	s.write(OverlapIgnore, addScrapes(batchAt([]int64{overlapStart, overlapStart + 10*hour, overlapStart + 22*hour}), "steady", overlapStart, 40, 1))
+	b := addScrapes(batchAt([]int64{overlapStart + 16*hour}), "steady", overlapStart+overlapScrape/2, 40, 1)
+	b.Origin = series.OriginImport
+	written, err := s.pipeline.Write(t.Context(), Write{Tenant: series.DefaultTenant, Batch: b, Overlap: OverlapSkip})
+	if err != nil || written.Skipped.Samples != 40 || written.RejectedOf["m"] != 1 {
+		t.Errorf("%+v, %v", written, err)
+	}
+}
