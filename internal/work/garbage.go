@@ -38,20 +38,22 @@ func (h Headroom) goal(live, goGoal uint64) uint64 {
 
 // Enforce collects garbage that exceeds h, until stop is called. stop does not wait for a running collection.
 func (h Headroom) Enforce() (stop func()) {
-	stopped := make(chan struct{})
+	ctx, stop := context.WithCancel(context.Background())
 	go func() {
 		tick := time.NewTicker(100 * time.Millisecond)
 		defer tick.Stop()
 		for {
 			select {
-			case <-stopped:
-				return
+			case <-ctx.Done():
 			case <-tick.C:
-				earlyCollections.collectExcess(h)
 			}
+			if ctx.Err() != nil { // After a long collection, a tick is ready too, and select may have chosen it.
+				return
+			}
+			earlyCollections.collectExcess(h)
 		}
 	}()
-	return func() { close(stopped) }
+	return stop
 }
 
 // collector runs the early collections of all jobs.
