@@ -103,11 +103,12 @@ func (h *writerHistory) recordIn(s *head.Series, recorder *head.WriterRecorder) 
 
 // placeBacklog places a point that is earlier than the last stretch. A retry goes where its first attempt went.
 func (h *writerHistory) placeBacklog(p head.Point) destination {
-	var followsYounger, overlapsOlder, precedesOwn bool
+	var overlapsYounger, overlapsOlder, precedesOwn bool
 	for _, run := range h.plain {
 		switch {
 		case p.IsOlderThan(run.start):
-			followsYounger = followsYounger || p.T >= run.first
+			younger := head.Point{Start: run.start, T: run.first}
+			overlapsYounger = overlapsYounger || !younger.MayFollow(p.T)
 		case p.IsYoungerThan(run.start):
 			overlapsOlder = overlapsOlder || !p.MayFollow(run.last)
 		case p.T < run.first:
@@ -121,7 +122,7 @@ func (h *writerHistory) placeBacklog(p head.Point) destination {
 		return divertedSeries
 	case overlapsOlder && (precedesOwn || p.IsEarly()):
 		return earlySeries
-	case overlapsOlder, followsYounger:
+	case overlapsOlder, overlapsYounger:
 		return divertedSeries
 	}
 	return plainSeries

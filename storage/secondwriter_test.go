@@ -115,6 +115,17 @@ func TestLongRunningReplicaDoesNotTakeOver(t *testing.T) {
 	}
 }
 
+// The younger of two old replicas has the series. If the other's late point preceded it there, its total would count as an increase.
+func TestBacklogDoesNotPrecedeLongRunningReplica(t *testing.T) {
+	t.Parallel()
+	r, now := newRig(t, nil), time.Now().UnixMilli()
+	r.append(addChecked(&series.Batch{}, now-series.DayMillis, now-60_000, "m"))
+	r.append(addChecked(&series.Batch{}, now-4000, now, "m"))
+	if w := r.append(addChecked(&series.Batch{}, now-2*series.DayMillis, now-70_000, "m")); w.StoredAny() {
+		t.Error("the older replica's backlog is in the plain series")
+	}
+}
+
 // A receiver that computes its start from an uptime keeps one series, in any order.
 func TestVaryingStartIsOneProcess(t *testing.T) {
 	t.Parallel()
