@@ -20,7 +20,7 @@ var order = []string{
 	// The words that all share, and what knows nothing of samples.
 	"internal/human", "internal/rowsum", "internal/stall", "internal/fsys", "internal/work", "internal/instrument", "internal/envelope", "internal/form", "internal/lru",
 	"storage/series", "storage/reserve", "storage/status", "storage/aggregate", "storage/usage", "storage/budget", "storage/queries",
-	"storage/restrict", "storage/limits", "storage/manifest",
+	"storage/restrict", "storage/reason", "storage/limits", "storage/manifest",
 	// The parts of a store, and the store.
 	"storage/bucket", "storage/bucket/owner", "storage/bucket/objectstore", "storage/bucket/cache",
 	"storage/block/encoding", "storage/block/foreign", "storage/block", "storage/catalog/db", "storage/catalog/bucketlog", "storage/catalog/logstore", "storage/catalog/journal", "storage/catalog", "storage/wal",

@@ -10,7 +10,7 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
-	"herringbone/adapter/config"
+	"herringbone/internal/human"
 )
 
 // flagHints name the equivalents of Prometheus, Mimir, VictoriaMetrics and curl flags.
@@ -64,7 +64,7 @@ func (c *commandLine) hint(args []string, parseErr error) string {
 		for _, command := range commands {
 			names = append(names, command.Name)
 		}
-		if name := config.Closest(m[1], names); name != "" {
+		if name := human.Closest(m[1], names); name != "" {
 			return "did you mean " + name + "?"
 		}
 	}
@@ -82,7 +82,7 @@ func flagHint(unknown string, flags []*kingpin.FlagModel) string {
 			names = append(names, f.Name)
 		}
 	}
-	if name := config.Closest(unknown, names); name != "" {
+	if name := human.Closest(unknown, names); name != "" {
 		return "did you mean --" + name + "?"
 	}
 	return ""

@@ -150,16 +150,22 @@ func (a *API) timeoutOf(r *http.Request, kind queries.Kind) (timeout time.Durati
 	if kind != queries.PromQL || text == "" {
 		return a.opts.Timeout, true
 	}
-	seconds, err := strconv.ParseFloat(text, 64)
-	if err != nil {
-		var d model.Duration
-		d, err = model.ParseDuration(text)
-		seconds = time.Duration(d).Seconds()
-	}
-	if err != nil || math.IsNaN(seconds) || math.Abs(seconds) > time.Duration(math.MaxInt64).Seconds() {
+	timeout, valid = parseDuration(text)
+	if !valid {
 		return a.opts.Timeout, false
 	}
-	return max(time.Duration(min(seconds, a.opts.Timeout.Seconds())*float64(time.Second)), 1), true
+	return max(min(timeout, a.opts.Timeout), 1), true
+}
+
+// parseDuration reads seconds or a duration, as web/api/v1 does.
+func parseDuration(text string) (_ time.Duration, valid bool) {
+	seconds, err := strconv.ParseFloat(text, 64)
+	if err != nil {
+		d, err := model.ParseDuration(text)
+		return time.Duration(d), err == nil
+	}
+	nanos := seconds * float64(time.Second)
+	return time.Duration(nanos), math.Abs(nanos) < math.MaxInt64 // Nor NaN.
 }
 
 // readKind reports whether a request for path reads stored data, and the kind under which it is listed.
@@ -167,7 +173,7 @@ func readKind(path string) (kind queries.Kind, isRead bool) {
 	path = strings.TrimPrefix(path, "/api/v1")
 	first, _, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
 	switch first {
-	case "query", "query_range", "explain":
+	case "query", "query_range", "explain", "subexpressions":
 		return queries.PromQL, true
 	case "read":
 		return queries.RemoteRead, true

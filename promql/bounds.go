@@ -231,7 +231,7 @@ func (a *API) withResolution(next http.Handler) http.Handler {
 
 func checkParameters(r *http.Request, defaultResolution string) (limit engine.Limit, err error) {
 	switch path := strings.TrimPrefix(r.URL.Path, "/api/v1"); path {
-	case "/query", "/query_range", "/explain":
+	case "/query", "/query_range", "/explain", "/subexpressions":
 		if limit, err = engine.ParseLimit(cmp.Or(r.FormValue("max_source_resolution"), defaultResolution)); err != nil {
 			return limit, err
 		}

@@ -21,7 +21,7 @@
 //
 // A request to explain runs such a query. Its Selects record in a series.Trace
 // for each selector what they found and read, and the answer is this plan
-// instead of the result.
+// instead of the result. An empty result is explained by other queries, which probe each part (reasons.go).
 //
 // What web/api/v1 takes from a scraping server and we have elsewhere (metric
 // metadata, cardinality, configuration text, federation) has a handler of its

@@ -1,10 +1,18 @@
 package promql
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"net/http"
+	"slices"
+	"strconv"
+	"time"
 
-	"github.com/prometheus/prometheus/promql/parser"
+	"herringbone/storage/limits"
+	"herringbone/storage/queries"
+	"herringbone/storage/reason"
 )
 
 // Each subexpression repeats the text of those inside it, so the list ends at either of these limits.
@@ -13,55 +21,118 @@ const (
 	maxSubexpressionBytes = 1 << 20
 )
 
+// maxSteps is the limit of /api/v1/query_range.
+const maxSteps = 11_000
+
 type subexpression struct {
-	Expr  string `json:"expr"`
-	Depth int    `json:"depth"`
-	Query string `json:"query"` // An instant query that returns one sample for each series of Expr.
+	Expr   string `json:"expr"`
+	Depth  int    `json:"depth"`
+	Query  string `json:"query"`            // An instant query that returns one sample for each series of Expr.
+	Series *int   `json:"series,omitempty"` // The largest number at any step, if it was counted.
+	Error  string `json:"error,omitempty"`  // Why counting failed.
+	part   part
 }
 
 // subexpressions lists the parts of an expression that have series, each before its operands.
 type subexpressions struct {
 	List      []subexpression `json:"subexpressions"`
 	Truncated bool            `json:"truncated"`
+	Reasons   []reason.Reason `json:"reasons,omitzero"`
 	bytes     int
 }
 
-// serveSubexpressions only parses. An explanation cannot say why a join is empty, because the engine narrows or skips one side
-// by the other, so a client runs each of these as a query of its own.
+// serveSubexpressions lists the parts of an expression. Given times, it also counts their series and explains an empty result.
 func (a *API) serveSubexpressions(w http.ResponseWriter, r *http.Request) {
-	expr, err := a.opts.Parser().ParseExpr(r.FormValue("query"))
+	expr, err := a.parser.ParseExpr(r.FormValue("query"))
 	if err != nil {
 		a.respondError(w, r, http.StatusBadRequest, badData, fmt.Errorf(`invalid parameter "query": %w`, err))
 		return
 	}
-	all := subexpressions{List: []subexpression{}}
-	all.add(expr, 0)
+	root, all := part{expr: withoutParentheses(expr)}, subexpressions{List: []subexpression{}}
+	all.add(root, 0)
+	if !slices.ContainsFunc([]string{"time", "start", "end", "step"}, r.Form.Has) {
+		a.respond(w, r, all)
+		return
+	}
+	times, err := parseSteps(r)
+	timeout, isValid := a.timeoutOf(r, queries.PromQL)
+	countAll, countsErr := strconv.ParseBool(cmp.Or(r.FormValue("counts"), "true"))
+	switch {
+	case !isValid:
+		err = errors.New(`invalid parameter "timeout": expected a duration`)
+	case countsErr != nil:
+		err = errors.New(`invalid parameter "counts": expected true or false`)
+	}
+	if err != nil {
+		a.respondError(w, r, http.StatusBadRequest, badData, err)
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), timeout)
+	defer cancel()
+	p := a.newProber(ctx, times)
+	all.Reasons = append([]reason.Reason{}, p.explainAny(root)...) // Before the counts, which may use up the probes.
+	anyCounted := all.count(p, countAll)
+	if refused := limits.QueryOf(ctx).Err(); refused != nil && !anyCounted {
+		a.respondSourceError(w, r, refused)
+		return
+	}
 	a.respond(w, r, all)
 }
 
-func (s *subexpressions) add(expr parser.Expr, depth int) {
-	_, isParentheses := expr.(*parser.ParenExpr)
-	isRange := expr.Type() == parser.ValueTypeMatrix
-	if hasSeries := isRange || expr.Type() == parser.ValueTypeVector; hasSeries && !isParentheses {
+// parseSteps reads the times of an instant query or a range query.
+func parseSteps(r *http.Request) (s steps, err error) {
+	path, err := explainPath(r)
+	if err != nil {
+		return s, err
+	}
+	if path == "/query" {
+		s.start, err = timeParameter(r, "time", time.Now())
+		s.end = s.start
+		return s, err
+	}
+	start, startErr := parseTime(r.FormValue("start"))
+	end, endErr := parseTime(r.FormValue("end"))
+	step, isValid := parseDuration(r.FormValue("step"))
+	switch {
+	case startErr != nil || endErr != nil || end.Before(start):
+		return s, errors.New("start and end must be timestamps, and end must not be before start")
+	case !isValid || step < time.Millisecond:
+		return s, errors.New(`invalid parameter "step": expected a duration of at least 1ms`)
+	case end.Sub(start)/step > maxSteps:
+		return s, fmt.Errorf("the range has more than %d steps; use a longer step", maxSteps)
+	}
+	return steps{start, end, step}, nil
+}
+
+func (s *subexpressions) add(at part, depth int) {
+	if at.hasSeries() {
 		if len(s.List) == maxSubexpressions || s.bytes > maxSubexpressionBytes {
 			s.Truncated = true
 			return
 		}
-		text := expr.String()
-		query := text
-		if isRange {
-			query = "last_over_time(" + text + ")"
-		}
-		s.List = append(s.List, subexpression{Expr: text, Depth: depth, Query: query})
+		text := at.expr.String()
+		s.List = append(s.List, subexpression{Expr: text, Depth: depth, Query: at.vector(), part: at})
 		s.bytes += len(text)
 		depth++
 	}
-	if _, isSelector := expr.(*parser.MatrixSelector); isSelector {
-		return // Its child is the same selector without the range.
+	for _, operand := range at.operands() {
+		s.add(operand, depth)
 	}
-	for child := range parser.ChildrenIter(expr) {
-		if operand, ok := child.(parser.Expr); ok {
-			s.add(operand, depth)
+}
+
+// count adds the counts of all parts, or only those that p already has. It reports whether any succeeded.
+func (s *subexpressions) count(p *prober, all bool) (anyCounted bool) {
+	for i := range s.List {
+		item := &s.List[i]
+		_, known := p.counts[item.part.expr]
+		if !all && !known || item.part.isExtendedRange() || item.part.isDataLabels() {
+			continue
+		}
+		if c := p.count(item.part); c.err != nil {
+			item.Error = c.err.Error()
+		} else {
+			item.Series, anyCounted = &c.series, true
 		}
 	}
+	return anyCounted
 }

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"herringbone/internal/human"
 )
 
 const webConfigHint = "this block belongs in a separate file: pass that file with --web.config.file"
@@ -45,7 +47,7 @@ func keyHint(message string, root reflect.Type) string {
 			elsewhere = append(elsewhere, prefix+name)
 		}
 	})
-	if name := Closest(key, siblings); name != "" {
+	if name := human.Closest(key, siblings); name != "" {
 		return fmt.Sprintf("; did you mean %q?", name)
 	}
 	switch hint := keyHints[key]; {
@@ -74,35 +76,4 @@ func walkKeys(t reflect.Type, prefix string, visit func(in reflect.Type, prefix,
 			walkKeys(f.Type, prefix+name+".", visit)
 		}
 	}
-}
-
-// Closest returns the name that word is most likely a misspelling of, or "" if none is similar.
-func Closest(word string, names []string) (closest string) {
-	normalize := strings.NewReplacer("-", "_", ".", "_").Replace
-	limit := min(3, 1+len(word)/5)
-	for _, name := range names {
-		if d := editDistance(normalize(strings.ToLower(word)), normalize(name)); d <= limit {
-			closest, limit = name, d-1
-		}
-	}
-	return closest
-}
-
-// editDistance returns the Levenshtein distance in bytes.
-func editDistance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			if a[i] != b[j] {
-				diagonal++
-			}
-			diagonal, row[j+1] = row[j+1], min(diagonal, row[j]+1, row[j+1]+1)
-		}
-	}
-	return row[len(b)]
 }

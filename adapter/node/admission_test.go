@@ -152,6 +152,7 @@ func readRequests(t *testing.T) map[string][]read {
 		"/api/v1/query":               {{query: "query=m[1h]"}},
 		"/api/v1/query_range":         {{query: "query=m&step=15&nocache=1" + times}},
 		"/api/v1/explain":             {{query: "query=m[1h]"}},
+		"/api/v1/subexpressions":      {{query: fmt.Sprintf("query=m[1h]&time=%d", end.Unix())}},
 		"/api/v1/read":                {remoteRead(prompb.ReadRequest_SAMPLES), remoteRead(prompb.ReadRequest_STREAMED_XOR_CHUNKS)},
 		"/api/v1/export":              {{query: "match[]=m" + times}, {query: "match[]=m"}},
 		"/federate":                   {{query: "match[]=m"}},
@@ -176,7 +177,7 @@ func readRequests(t *testing.T) map[string][]read {
 var routesWithoutData = []string{
 	"format_query", "parse_query", "features", "openapi.yaml", "search/{what}", "status/buildinfo", "status/tsdb/blocks",
 	"status/active_queries", "status/top_queries", "status/metric_names_stats", "tenants/usage", "status/identity", "status/ha_tracker",
-	"subexpressions", "status/rejected_samples",
+	"status/rejected_samples",
 	"rules", "alerts", "alertmanagers", "targets", "targets/metadata", "targets/relabel_steps", "scrape_pools", "scrape_pools/config",
 	"notifications", "notifications/live",
 	"/config/v1/rules", "/config/v1/rules/{namespace}", "/config/v1/rules/{namespace}/{group}",

@@ -245,6 +245,9 @@ func (x teams) everyRoute() {
 	reads["/api/v1/query_range"] = append(reads["/api/v1/query_range"],
 		read{query: fmt.Sprintf("query=sum(m)&step=15&start=%d&end=%d", now-3600, now)}, // Cached.
 		read{query: fmt.Sprintf("query=max_over_time(m[1d])&step=1d&max_source_resolution=1h&start=%d&end=%d", now-105*86400, now)})
+	for _, empty := range []string{`secret_metri`, `secret_metric`, `m{team="x"}`, `m{secret_labe="x"}`, `m > 1000`, `m and on (id) own`} {
+		reads["/api/v1/subexpressions"] = append(reads["/api/v1/subexpressions"], read{query: fmt.Sprintf("time=%d&query=%s", now, url.QueryEscape(empty))})
+	}
 	reads["/api/v1/series"] = append(reads["/api/v1/series"], read{query: "match[]=m&limit=2"})
 	reads["/api/v1/metadata"] = append(reads["/api/v1/metadata"], read{query: "metric=m"}, read{query: "metric=secret_metric"})
 	reads["/api/v1/sql"] = []read{{query: "format=csv&query=FROM+m+ORDER+BY+ALL"}}
@@ -286,7 +289,7 @@ func (x teams) everyRoute() {
 
 // constantRoutes return the same to every tenant.
 var constantRoutes = []string{
-	"format_query", "parse_query", "subexpressions", "features", "openapi.yaml", "search/{what}", "status/buildinfo", "status/tsdb/blocks",
+	"format_query", "parse_query", "features", "openapi.yaml", "search/{what}", "status/buildinfo", "status/tsdb/blocks",
 	"targets", "targets/metadata", "targets/relabel_steps", "scrape_pools", "scrape_pools/config", "notifications", "notifications/live",
 }
 
