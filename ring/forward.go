@@ -151,7 +151,8 @@ func (s *shardNodes) attempt(client context.Context, to Node, id string, last bo
 		}
 	})
 	defer watch.Stop()
-	call := fmt.Sprintf("forward?attempt=%s&import=%t&rule=%t", id, batch.origin == series.OriginImport, batch.origin == series.OriginRule)
+	call := fmt.Sprintf("forward?attempt=%s&import=%t&rule=%t&self=%t", id,
+		batch.origin == series.OriginImport, batch.origin == series.OriginRule, batch.origin == series.OriginSelf)
 	return s.send(ctx, to, call, batch)
 }
 
@@ -162,6 +163,8 @@ func forwardedOrigin(query url.Values) series.Origin {
 		return series.OriginImport
 	case query.Get("rule") == "true":
 		return series.OriginRule
+	case query.Get("self") == "true":
+		return series.OriginSelf
 	}
 	return series.OriginLive
 }

@@ -189,7 +189,7 @@ func (m *Manager) serveRules(w http.ResponseWriter, r *http.Request, t series.Te
 				if g != local {
 					s.Warnings = append(s.Warnings, "this is the definition that was last evaluated, but this node's rule file differs: reload all nodes with the same files")
 				}
-				out.Rules = append(out.Rules, describeRule(&d, s, f.excludeAlerts))
+				out.Rules = append(out.Rules, describeRule(&d, runner.RuleID(g, &d), s, f.excludeAlerts))
 			}
 		}
 		res.RuleGroups = append(res.RuleGroups, tenantGroup{out, m.shownTenant(local)})
@@ -225,18 +225,20 @@ func (m *Manager) shownTenant(g *spec.Group) series.Tenant {
 	return g.Tenant
 }
 
-// recordingRule and alertingRule add warnings to the responses of Prometheus.
+// recordingRule and alertingRule add the rule_id of RULE_RESULT, and warnings, to the responses of Prometheus.
 type recordingRule struct {
 	apiv1.RecordingRule
+	ID       string   `json:"id"`
 	Warnings []string `json:"warnings,omitempty"`
 }
 
 type alertingRule struct {
 	apiv1.AlertingRule
+	ID       string   `json:"id"`
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-func describeRule(d *spec.RuleDefinition, s runner.SavedRule, excludeAlerts bool) apiv1.Rule {
+func describeRule(d *spec.RuleDefinition, id string, s runner.SavedRule, excludeAlerts bool) apiv1.Rule {
 	health, state := promrules.HealthGood, promrules.StateInactive
 	if s.Started.IsZero() {
 		health, state = promrules.HealthUnknown, promrules.StateUnknown
@@ -247,7 +249,7 @@ func describeRule(d *spec.RuleDefinition, s runner.SavedRule, excludeAlerts bool
 		return recordingRule{apiv1.RecordingRule{
 			Type: "recording", Name: d.Record, Query: d.Text, Labels: d.LabelSet,
 			Health: health, LastError: redact(s.Error), EvaluationTime: s.Duration.Seconds(), LastEvaluation: s.Started,
-		}, s.Warnings}
+		}, id, s.Warnings}
 	}
 	for i := range s.Alerts {
 		state = max(state, s.Alerts[i].State())
@@ -260,7 +262,7 @@ func describeRule(d *spec.RuleDefinition, s runner.SavedRule, excludeAlerts bool
 	if !excludeAlerts {
 		out.Alerts = activeAlerts(s.Alerts)
 	}
-	return alertingRule{out, s.Warnings}
+	return alertingRule{out, id, s.Warnings}
 }
 
 func seconds[D ~int64](d D) float64 { return float64(d) / 1e9 }

@@ -49,6 +49,9 @@ func (m *Manager) DeleteTenant(ctx context.Context, t series.Tenant) error {
 			return ctx.Err()
 		}
 	}
+	if err := m.env.Recorder.AwaitWrites(ctx); err != nil {
+		return err
+	}
 	if err := m.checkpoints.discard(ctx, t); err != nil {
 		return err
 	}

@@ -48,6 +48,7 @@ type Options struct {
 	// RepairSink stores results that replace earlier ones. It must not forward them, because most destinations reject a
 	// second value for a timestamp. It is required if Sink is set.
 	RepairSink series.Sink
+	RecordSink series.Sink // Stores series.RuleResultMetric. If it is nil, evaluations leave no record.
 	// Retained returns the age up to which all samples of a tenant are certain to remain as raw samples, or 0 for any age.
 	Retained func(series.Tenant) time.Duration
 	Node     string // The name under which the node publishes its report.
@@ -137,6 +138,7 @@ func New(o Options, s spec.Settings) (*Manager, error) {
 		MultiTenant: o.MultiTenant, Aggregates: o.Aggregates, Logger: o.Logger,
 		LiveCapacity: runner.NewCapacity(o.MaxConcurrency), BackgroundCapacity: runner.NewCapacity(o.MaxConcurrency / 4),
 		Memory: runner.NewStateMemory(runner.MaxStateBytes), Senders: m.senders, SenderFor: m.notifier.Sender, Metrics: m.metrics.runners,
+		Recorder: runner.NewRecorder(o.RecordSink, host{m}),
 	}
 	return m, m.Configure(s)
 }

@@ -22,6 +22,7 @@ const (
 // Run evaluates rules until ctx ends. It then saves their state and withdraws the node's report.
 func (m *Manager) Run(ctx context.Context) error {
 	defer m.awaitCheck()
+	defer m.writeLastRecords(ctx)
 	defer m.withdraw(ctx)
 	var loops sync.WaitGroup
 	defer loops.Wait()
@@ -53,6 +54,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	})
 	loops.Go(func() { m.every(ctx, pollEvery, "exchanging rule state with other nodes", m.exchange) })
 	loops.Go(func() { m.every(ctx, saveEvery, "saving rule checkpoints", m.checkpoints.save) })
+	loops.Go(func() { m.every(ctx, runner.RecordEvery, "recording rule evaluations", m.env.Recorder.Flush) })
 	loops.Go(func() { m.every(ctx, observeDeletesEvery, "reading delete requests", m.observeDeletes) })
 	for work.Sleep(ctx, pollEvery/4) == nil {
 		// Without current reports, the node would take its own absence for an outage, and make all nodes wait.
@@ -72,6 +74,14 @@ func (m *Manager) withdraw(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
 		_ = m.publishReport(ctx, 0) // If this fails, the report expires.
+	}
+}
+
+func (m *Manager) writeLastRecords(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+	defer cancel()
+	if err := m.env.Recorder.Flush(ctx); err != nil {
+		m.opts.Logger.Warn("could not record the last rule evaluations", "err", err)
 	}
 }
 

@@ -25,7 +25,7 @@ func TestStuckRulesAreVisible(t *testing.T) {
 		}
 		time.Sleep(9 * time.Minute)
 
-		rule := describeRule(&settings.Files[0].ParsedRules[0], s.state(m).Rules[0], true).(alertingRule)
+		rule := describeRule(&settings.Files[0].ParsedRules[0], "", s.state(m).Rules[0], true).(alertingRule)
 		if rule.Health != promrules.HealthBad || !strings.Contains(rule.LastError, "has not stopped at its timeout of 2m0s") {
 			t.Errorf("the health is %s: %s", rule.Health, rule.LastError)
 		}

@@ -36,6 +36,9 @@ func TestRestoreActiveSeries(t *testing.T) {
 	r.append(floats("active", recent))
 	r.append(floats("idle", now.Add(-2*time.Hour).UnixMilli()))
 	r.append(elsewhere)
+	record := floats(series.RuleResultMetric, recent) // Its origin is not stored.
+	record.Origin = series.OriginSelf
+	r.append(record)
 	r.flush()
 	r.close()
 	r.open()

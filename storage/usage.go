@@ -58,6 +58,9 @@ func (c *samplesByDay) add(t series.Tenant, metric string, u series.Unit, times 
 }
 
 func (c *samplesByDay) count(t series.Tenant, metric string, day int64, n int) {
+	if metric == series.RuleResultMetric {
+		return
+	}
 	if at := (tenantDay{t, day}); c.run.tenantDay != at || c.run.metric != metric {
 		c.endRun()
 		c.run.tenantDay, c.run.metric = at, metric
@@ -129,9 +132,9 @@ func (s *Store) countUnflushed(of catalog.UsageSelection, from, to int64) []*unf
 				continue
 			}
 			for _, ms := range m.All() {
-				metric := ""
-				if of.Detail == usage.ByMetric {
-					metric = ms.Labels().Get(promlabels.MetricName)
+				metric := ms.Labels().Get(promlabels.MetricName)
+				if of.Detail != usage.ByMetric && metric != series.RuleResultMetric {
+					metric = ""
 				}
 				ms.CountDays(func(day int64, n int) { list[i].count(m.ID, metric, day, n) })
 			}
@@ -418,7 +421,7 @@ func (u *Usage) countMatching(ctx context.Context, d *usage.Day, m *promlabels.M
 	return each(d.Day, func(s read.Occurrence) {
 		id := s.Identity()
 		done, existed := counted[id]
-		if done {
+		if done || s.Metric() == series.RuleResultMetric {
 			return
 		}
 		counted[id] = true

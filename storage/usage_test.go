@@ -57,6 +57,7 @@ func TestUsageIsWhatARecountFinds(t *testing.T) {
 			b := floats(metric, at, at+1)
 			b.Entries[0].Key = series.AppendKeyLabel(b.Entries[0].Key, "job", job)
 			r.append(b)
+			r.append(floats(series.RuleResultMetric, at)) // It does not count.
 			for _, s := range b.Samples {
 				count(samples, series.Day(s.T), metric, usage.Figures{usage.Samples: 1})
 				there[fmt.Sprint(series.Day(s.T), metric, job)] = true

@@ -71,6 +71,7 @@ func (n *node) openRules() error {
 	if n.pipeline != nil {
 		o.Sink = ruleSink{n.pipeline, n.routes.rejected}
 		o.RepairSink = ruleSink{n.pipeline.WithoutForwarding(), n.routes.rejected}
+		o.RecordSink = n.pipeline
 	}
 	n.rules, err = rules.New(o, s)
 	n.rulePeers.manager.Store(n.rules)

@@ -22,6 +22,7 @@ import (
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // Engine evaluates queries by columns or by Prometheus' engine, behind a gate.
@@ -161,12 +162,12 @@ func (q *query) admit(ctx context.Context, t series.Tenant) *prom.Result {
 	waited := time.Since(begin)
 	held, again := memory.Held(), limits.QueryOf(ctx).Checkpoint()
 	res := q.evaluate(ctx, running)
-	if isDuplicateSeriesError(res.Err) && q.plan.mayHideGaps() {
+	if status.DuplicateSeries(res.Err) && q.plan.mayHideGaps() {
 		memory.Settle(held)
 		again()
 		res = q.evaluateAtIntervalStarts(ctx, running)
 	}
-	if isDuplicateSeriesError(res.Err) {
+	if status.DuplicateSeries(res.Err) {
 		memory.Settle(held)
 		again()
 		res = q.evaluateUntyped(ctx, res)

@@ -19,6 +19,7 @@ import (
 	"herringbone/storage/budget"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
+	"herringbone/storage/status"
 )
 
 // Columns evaluate a query whole, or Prometheus' engine does: also if only the samples say that
@@ -277,7 +278,7 @@ func TestSeriesWithDifferentTypesOrUnitsAreNotMerged(t *testing.T) {
 		}
 		for _, text := range []string{"m * 1", "abs(m)", "m + m"} {
 			for _, columnar := range []bool{true, false} {
-				if _, res := ask(t, queryable.New(m, series.DefaultTenant, 0), text, columnar, 1_000_000, nil); !isDuplicateSeriesError(res.Err) {
+				if _, res := ask(t, queryable.New(m, series.DefaultTenant, 0), text, columnar, 1_000_000, nil); !status.DuplicateSeries(res.Err) {
 					t.Errorf("%s by %s, columnar %t: %v, %v", text, label, columnar, res.Value, res.Err)
 				}
 			}

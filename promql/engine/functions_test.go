@@ -11,6 +11,7 @@ import (
 	"herringbone/promql/columnar"
 	"herringbone/promql/queryable"
 	"herringbone/promql/querytest"
+	"herringbone/storage/status"
 )
 
 // functionClass says which optimisations apply to a function or an aggregation. ../ENGINE.md explains when each is safe.
@@ -105,7 +106,7 @@ func TestDuplicateSeriesErrorsAreRecognised(t *testing.T) {
 	for _, expr := range []string{
 		`label_replace(x_total, "i", "", "i", ".*")`, `x_total * on (dc) x_total`, `x_total * on (dc) max by (dc) (x_total)`,
 	} {
-		if _, res := ask(t, source, expr, false, 1e6, nil); !isDuplicateSeriesError(res.Err) {
+		if _, res := ask(t, source, expr, false, 1e6, nil); !status.DuplicateSeries(res.Err) {
 			t.Errorf("%s: %v", expr, res.Err)
 		}
 	}

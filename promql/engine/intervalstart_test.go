@@ -20,6 +20,7 @@ import (
 	"herringbone/storage/aggregate"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
+	"herringbone/storage/status"
 )
 
 var staleMarker = math.Float64frombits(value.StaleNaN)
@@ -81,7 +82,7 @@ func TestJoinAfterRollback(t *testing.T) {
 		if got, retried := run(hourly, source, "build_info * build_info"); got.Err != nil || retried {
 			t.Errorf("a join without duplicates: retried %v, %v", retried, got.Err)
 		}
-		if got, _ := run(hourly, source, "vector(1) * on () (build_info or vector(2))"); !isDuplicateSeriesError(got.Err) {
+		if got, _ := run(hourly, source, "vector(1) * on () (build_info or vector(2))"); !status.DuplicateSeries(got.Err) {
 			t.Errorf("a real duplicate: %v", got.Err)
 		}
 	}

@@ -22,6 +22,7 @@ import (
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
+	"herringbone/storage/status"
 )
 
 // podWorld has two hours of pods that come and go, some without a namespace or node. All values are small integers.
@@ -169,7 +170,7 @@ func TestReferenceRejectsWrongJoins(t *testing.T) {
 	w.coordinator.Columnar = false
 	x := &Explanation{}
 	res := w.evaluate(w.coordinator.With(QueryOptions{Explanation: x}), asked{expr: narrowed, start: time.Unix(600, 0)})
-	if rewritten := x.Answer(false).Totals.Rewritten; !isDuplicateSeriesError(res.Err) || rewritten != "" {
+	if rewritten := x.Answer(false).Totals.Rewritten; !status.DuplicateSeries(res.Err) || rewritten != "" {
 		t.Errorf("with query.columnar disabled: %v, rewritten to %q", res.Err, rewritten)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
@@ -14,15 +13,6 @@ import (
 )
 
 // This file evaluates a query a second time if it failed because of series that differ only in their type and unit labels.
-
-// duplicateSeriesMessages are what Prometheus' engine says of series that are the same without some labels.
-var duplicateSeriesMessages = []string{
-	"vector cannot contain metrics with the same labelset", "found duplicate series for the match group", "multiple matches for labels",
-}
-
-func isDuplicateSeriesError(err error) bool {
-	return err != nil && slices.ContainsFunc(duplicateSeriesMessages, func(part string) bool { return strings.Contains(err.Error(), part) })
-}
 
 // evaluateUntyped evaluates a query again whose series have the same labels, which is res. The
 // feature type-and-unit-labels gives series other labels from when it is switched on, and the

@@ -271,7 +271,7 @@ func (e *SamplesDroppedError) Error() string {
 		e.Expr, e.Why, MillisText(e.DroppedBelow), cmp.Or(e.Remedy, QueryLater))
 }
 
-func (e *SamplesDroppedError) Unwrap() error { return series.ErrInvalid }
+func (e *SamplesDroppedError) Unwrap() error { return aggregate.ErrSamplesDropped }
 
 // partialWarnings say why samples may be missing in an answer, if somebody wants it anyway.
 func partialWarnings(ctx context.Context) (w annotations.Annotations) {

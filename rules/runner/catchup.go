@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	promrules "github.com/prometheus/prometheus/rules"
 
-	"herringbone/rules/spec"
+	"herringbone/storage/series"
 )
 
 // The catch-up lane evaluates the slots that the live lane has skipped, or has evaluated while an input had a gap. It
@@ -113,8 +113,8 @@ func alertSamples(alerts []SavedAlert, slot time.Time) (v promql.Vector) {
 			state = promrules.StatePending
 		}
 		v = append(v,
-			promql.Sample{Metric: b.Set(labels.MetricName, spec.ForStateMetric).Labels(), F: float64(a.ActiveAt.Unix())},
-			promql.Sample{Metric: b.Set(labels.MetricName, spec.AlertsMetric).Set("alertstate", state.String()).Labels(), F: 1})
+			promql.Sample{Metric: b.Set(labels.MetricName, series.ForStateMetric).Labels(), F: float64(a.ActiveAt.Unix())},
+			promql.Sample{Metric: b.Set(labels.MetricName, series.AlertsMetric).Set("alertstate", state.String()).Labels(), F: 1})
 	}
 	return v
 }

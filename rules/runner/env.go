@@ -36,6 +36,7 @@ type Env struct {
 
 	LiveCapacity, BackgroundCapacity Capacity
 
+	Recorder  *Recorder
 	Memory    *StateMemory
 	Senders   *senders.Tracker
 	SenderFor func(name string) promrules.Sender // Returns nil if the named set has no Alertmanager.

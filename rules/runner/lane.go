@@ -222,13 +222,28 @@ func (r *Runner) flush(ctx context.Context, l *lane, b *batch) {
 	for _, t := range b.tasks {
 		t.busy, t.written = false, t.rule.written
 		t.backOff(r.schedule.Interval)
+		wasFailing := t.state.saved.Error != ""
 		l.settle(t)
+		r.logOutcome(t, wasFailing)
 		r.account(t.rule, t.rule.cost())
 		r.counters.evaluations.add(1)
 		if t.rule.err != nil {
 			r.counters.failures.add(1)
-			r.warn("rule evaluation failed", "rule", t.rule.Name(), "err", spec.Shorten(t.rule.err))
 		}
 	}
 	*b = batch{output: newOutput()}
+}
+
+// logOutcome logs every change of a rule's health. Other failures share the group's rate limit, behind which a rule that always
+// fails would hide the rest. The caller holds r.state.
+func (r *Runner) logOutcome(t *task, wasFailing bool) {
+	const failed = "rule evaluation failed"
+	switch failing := t.state.saved.Error != ""; {
+	case failing && !wasFailing:
+		r.log.Warn(failed, "rule", t.rule.Name(), "err", spec.Shorten(t.rule.err))
+	case wasFailing && !failing:
+		r.log.Info("rule evaluation succeeded again", "rule", t.rule.Name())
+	case t.rule.err != nil:
+		r.warn(failed, "rule", t.rule.Name(), "err", spec.Shorten(t.rule.err))
+	}
 }

@@ -1,7 +1,6 @@
 package runner
 
 import (
-	"fmt"
 	"sync"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -102,7 +101,7 @@ func (e *evaluation) admit(r *rule, n int64) error {
 // checkNotification returns an error if an alert of a stored group is too large.
 func (e *evaluation) checkNotification(size uint64) error {
 	if e.memory != nil && size > maxNotificationBytes {
-		return fmt.Errorf("the labels and annotations of an alert exceed the limit of %s", human.Bytes(maxNotificationBytes))
+		return series.Errorf(series.ErrLimit, "the labels and annotations of an alert exceed the limit of %s", human.Bytes(maxNotificationBytes))
 	}
 	return nil
 }

@@ -48,6 +48,7 @@ type rule struct {
 	alerting  *promrules.AlertingRule
 
 	written  seriesSet // By the last successful evaluation.
+	returned int       // The number of series in the result of the last successful query.
 	started  time.Time
 	duration time.Duration
 	err      error
@@ -88,10 +89,11 @@ type evaluation struct {
 // eval returns the samples that the rule produces. If a query fails, the rule's state does not change.
 func (r *rule) eval(ctx context.Context, e *evaluation) (promql.Vector, error) {
 	result, err := e.query(ctx, r.Text, e.slot.Add(-e.offset))
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case r.recording != nil:
+	}
+	r.returned = len(result)
+	if r.recording != nil {
 		return r.record(ctx, e, result)
 	}
 	if err := e.checkAlerts(len(result), 0); err != nil {
@@ -169,9 +171,9 @@ func (r *rule) record(ctx context.Context, e *evaluation, result promql.Vector) 
 func (e *evaluation) checkAlerts(n int, size uint64) error {
 	switch {
 	case e.maxAlerts > 0 && int64(n) > e.maxAlerts:
-		return fmt.Errorf("the rule has %d alerts, exceeding the limit of %d (limits.alerts_per_rule)", n, e.maxAlerts)
+		return series.Errorf(series.ErrLimit, "the rule has %d alerts, exceeding the limit of %d (limits.alerts_per_rule)", n, e.maxAlerts)
 	case size > maxAlertBytes:
-		return fmt.Errorf("the labels and annotations of the rule's %d alerts exceed the limit of %s", n, human.Bytes(maxAlertBytes))
+		return series.Errorf(series.ErrLimit, "the labels and annotations of the rule's %d alerts exceed the limit of %s", n, human.Bytes(maxAlertBytes))
 	}
 	return nil
 }
@@ -230,8 +232,8 @@ func (r *rule) restore(ctx context.Context, saved []SavedAlert) error {
 		if a.State() != promrules.StateInactive {
 			b := labels.NewBuilder(a.Labels)
 			written = append(written,
-				promql.Sample{Metric: b.Set(labels.MetricName, spec.ForStateMetric).Labels()},
-				promql.Sample{Metric: b.Set(labels.MetricName, spec.AlertsMetric).Set("alertstate", a.State().String()).Labels()})
+				promql.Sample{Metric: b.Set(labels.MetricName, series.ForStateMetric).Labels()},
+				promql.Sample{Metric: b.Set(labels.MetricName, series.AlertsMetric).Set("alertstate", a.State().String()).Labels()})
 		}
 	}
 	r.written = seriesOf(written)

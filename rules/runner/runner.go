@@ -32,7 +32,8 @@ func progressAt(t time.Time) progress { return progress{Filled: t, Resumed: t, L
 // ruleState is what the lanes know about a rule. It is guarded by Runner.state.
 type ruleState struct {
 	*spec.RuleDefinition
-	index int
+	index     int
+	recordKey []byte
 	progress
 	repair          repairState
 	outdatedRepairs int // See settleRepair.
@@ -111,7 +112,7 @@ func New(ctx context.Context, env *Env, host Host, g *spec.Group, from *Checkpoi
 		}
 		p := from.progressOf(st.saved)
 		st.progress = progress{Filled: p.Filled.Add(shift), Resumed: p.Resumed.Add(shift), Last: p.Last.Add(shift), Failing: p.Failing}
-		st.saved.Key = d.Key
+		st.saved.Key, st.recordKey = d.Key, recordKey(g, d, r.schedule)
 		for lane, w := range st.workers() {
 			w.rule = newRule(d)
 			w.rule.lane, w.rule.duration = lane, st.saved.Duration

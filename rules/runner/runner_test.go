@@ -51,7 +51,7 @@ func newNode(t *testing.T, letters, groups string) *node {
 	n.env = &Env{
 		Engine: func() QueryFunc { return n.query }, Sink: n, Limits: func(series.Tenant) *limits.Limits { return &limits.Limits{} }, Logger: log,
 		LiveCapacity: NewCapacity(2), BackgroundCapacity: NewCapacity(1), Memory: NewStateMemory(MaxStateBytes), Senders: senders.New(log),
-		SenderFor: func(string) promrules.Sender { return nil }, Metrics: NewMetrics(prometheus.NewRegistry()),
+		SenderFor: func(string) promrules.Sender { return nil }, Metrics: NewMetrics(prometheus.NewRegistry()), Recorder: NewRecorder(nil, n),
 	}
 	return n
 }

@@ -70,16 +70,10 @@ type RuleDefinition struct {
 // Name returns the name of the recorded metric or of the alert.
 func (d *RuleDefinition) Name() string { return d.Record + d.Alert }
 
-// The series that alerting rules write.
-const (
-	AlertsMetric   = "ALERTS"
-	ForStateMetric = "ALERTS_FOR_STATE"
-)
-
 // Metrics returns the names of the metrics that the rule writes.
 func (d *RuleDefinition) Metrics() []string {
 	if d.Alert != "" {
-		return []string{AlertsMetric, ForStateMetric}
+		return []string{series.AlertsMetric, series.ForStateMetric}
 	}
 	return []string{d.Record}
 }

@@ -4,10 +4,15 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"herringbone/storage/series"
 )
 
 // ErrApproximate is wrapped by the warning of a query whose windows do not align with the downsampled data that it read.
 var ErrApproximate = errors.New("approximate result")
+
+// ErrSamplesDropped is wrapped by the error of a query that needs raw samples which have been dropped.
+var ErrSamplesDropped = series.Errorf(series.ErrInvalid, "the raw samples were dropped")
 
 type backfillKey struct{}
 

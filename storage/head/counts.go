@@ -43,10 +43,13 @@ type counts struct {
 	owned      func(*Series) bool // See Index.SetOwned. nil means all.
 }
 
-func (c *counts) All() int { return c.total - int(c.index.exempt.Load()) }
+func (c *counts) All() int { return c.total }
 
-func (c *counts) includes(s *Series) bool {
-	return (!c.activeOnly || !s.isHistory()) && (c.owned == nil || s.isExempt() || c.owned(s)) // All subtracts the exempt ones.
+func (c *counts) includes(s *Series) bool { return !s.isExempt() && c.covers(s) }
+
+// covers is like includes, but also accepts exempt series.
+func (c *counts) covers(s *Series) bool {
+	return (!c.activeOnly || !s.isHistory()) && (c.owned == nil || s.isExempt() || c.owned(s))
 }
 
 // SetOwned restricts the counts to the series whose keys owns accepts. Its result for a key must never change.
@@ -68,7 +71,7 @@ func (t *Index) SetOwned(owns func(key []byte) bool) {
 func (t *Index) Owned() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.withHistory.total
+	return t.withHistory.total + int(t.exempt.Load())
 }
 
 func (c *counts) each(fn func(*Series)) {
@@ -139,7 +142,7 @@ func (t *Index) Limited() int {
 	return t.withHistory.All()
 }
 
-// Exempt excludes a series from Limited.
+// Exempt excludes a series from all Counts.
 func (t *Index) Exempt(s *Series) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

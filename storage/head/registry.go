@@ -329,7 +329,13 @@ func (t *Index) register(ls promlabels.Labels, id identity, now int64, within bo
 	s = &Series{Labels: ls, ID: t.nextID}
 	s.own.id, s.own.series = id, s
 	s.silent.Store(uint32(max(now, 0)))
-	traits := uint32(metricGroup(ls.Get(promlabels.MetricName)))
+	metric := ls.Get(promlabels.MetricName)
+	traits := uint32(metricGroup(metric))
+	// The origin is unknown in a replay and on another replica. A client's series of that name has already passed the limits.
+	if within == unbounded && metric == series.RuleResultMetric {
+		traits |= traitExempt
+		t.exempt.Add(1)
+	}
 	if within == historyLimits || within == unbounded {
 		traits |= traitHistory
 	}

@@ -33,7 +33,7 @@ func (c *teamCounts) find(value string) *teamCount {
 }
 
 func (c *teamCounts) add(s *Series, n int) {
-	if c.teams == nil || s.isExempt() {
+	if c.teams == nil {
 		return
 	}
 	value := s.Labels.Get(c.label)
@@ -111,5 +111,5 @@ func (t *Index) countsForTeam(s *Series) bool {
 func (t *Index) Activity(s *Series) (active, exempt bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return !s.Left() && t.active.includes(s), s.isExempt()
+	return !s.Left() && t.active.covers(s), s.isExempt()
 }

@@ -130,6 +130,10 @@ func (l *Limits) hasSeriesLimits() bool {
 	return l.hasCountLimits() || limitsLabels
 }
 
+// alertHeadroom lets alerts keep their history while a tenant is at a series limit, which is when it needs them. They are not
+// exempt, because their labels can churn.
+const alertHeadroom = 1.1
+
 // CheckNewSeries returns an *Error if a new series would exceed the tenant's limits; see head.Registry.
 func (g *Limiter) CheckNewSeries(t series.Tenant, ls labels.Labels, from series.Origin, has Counts) error {
 	l := g.opts.Of(t)
@@ -150,10 +154,14 @@ func (g *Limiter) CheckNewSeries(t series.Tenant, ls labels.Labels, from series.
 		return err
 	}
 	metric, shards := ls.Get(labels.MetricName), g.shards(t)
+	headroom := 1.0
+	if from == series.OriginRule && (metric == series.AlertsMetric || metric == series.ForStateMetric) {
+		headroom = alertHeadroom
+	}
 	// one judges a limit of which so many are used; what they are of is for people.
 	one := func(k kind, has int, limit int64, of string) error {
 		n, allowed := float64(has), float64(limit)/shards
-		if n >= allowed {
+		if n/headroom >= allowed {
 			return a.reject(k, 0, "has reached its limit of %d active series%s; rejected a new series of metric %s", limit, of, metric)
 		}
 		a.recordUsage(k, n+1, allowed, now)

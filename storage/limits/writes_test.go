@@ -209,6 +209,28 @@ func TestMayAdd(t *testing.T) {
 	}
 }
 
+func TestAlertsMayExceedSeriesLimitsByATenth(t *testing.T) {
+	l := &Limits{ActiveSeries: 100, ActiveSeriesPerMetric: 50}
+	g := New(Options{Of: func(series.Tenant) *Limits { return l }})
+	for _, c := range []struct {
+		name, metric string
+		from         series.Origin
+		has          had
+		accepted     bool
+	}{
+		{"an alert at the limit", "ALERTS", series.OriginRule, had{100, 50, 0}, true},
+		{"its start time", "ALERTS_FOR_STATE", series.OriginRule, had{109, 54, 0}, true},
+		{"beyond the headroom", "ALERTS", series.OriginRule, had{111, 0, 0}, false},
+		{"beyond the metric's headroom", "ALERTS", series.OriginRule, had{0, 56, 0}, false},
+		{"a recorded series", "job:up:sum", series.OriginRule, had{100, 0, 0}, false},
+		{"a client's alert", "ALERTS", series.OriginLive, had{100, 0, 0}, false},
+	} {
+		if err := g.CheckNewSeries("a", labels.FromStrings("__name__", c.metric), c.from, c.has); (err == nil) != c.accepted {
+			t.Errorf("%s: %v", c.name, err)
+		}
+	}
+}
+
 func TestRuleResultsAreOnlySubjectToTheQuota(t *testing.T) {
 	most, stored := &Limits{SamplesPerSecond: 1, BytesPerSecond: 1, RequestsInFlight: 1, StoredBytes: 10}, int64(0)
 	g := New(Options{Of: func(series.Tenant) *Limits { return most }, Stored: func(series.Tenant) int64 { return stored }})

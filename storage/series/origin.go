@@ -10,7 +10,7 @@ const (
 	OriginImport
 	// OriginRule is the output of rules. It is not relabelled, and not rejected by the limits per team.
 	OriginRule
-	// OriginSelf is the node's own metrics. They are not relabelled, limited, metered or forwarded.
+	// OriginSelf is the node's own metrics, and RuleResultMetric. They are not relabelled, limited, metered or forwarded.
 	OriginSelf
 )
 

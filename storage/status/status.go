@@ -8,7 +8,9 @@ import (
 	"math"
 	"net/http"
 	"os"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"herringbone/storage/series"
@@ -69,6 +71,13 @@ func Of(err error) (code int, retryAfter string) {
 // Interrupted reports whether a request timed out or was cancelled.
 func Interrupted(err error) bool {
 	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
+}
+
+// DuplicateSeries reports whether a query or a rule failed because of series that are the same without some labels. Prometheus
+// has no type for most of these errors.
+func DuplicateSeries(err error) bool {
+	messages := []string{"metrics with the same labelset", "found duplicate series for the match group", "multiple matches for labels"}
+	return err != nil && slices.ContainsFunc(messages, func(part string) bool { return strings.Contains(err.Error(), part) })
 }
 
 // ErrSaturated is the series.ErrOverload of a read for which this node has no slot, memory or disk space left. Expensive

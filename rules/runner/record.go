@@ -1,0 +1,203 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql"
+	"golang.org/x/sync/semaphore"
+
+	"herringbone/internal/human"
+	"herringbone/rules/spec"
+	"herringbone/storage/budget"
+	"herringbone/storage/series"
+	"herringbone/storage/status"
+)
+
+// Every live evaluation leaves a record: a sample of series.RuleResultMetric, with the timestamp of the rule's other samples.
+// Without it, late samples, a failure, an edit and a stall would all leave the same gap in ALERTS.
+//
+// Records have their own writes, so no evaluation waits for them, and their failure is no rule's failure. A record is queued
+// only after the rule's output has been written, so whoever sees it also sees that output. A crash loses the queue.
+
+// outcome is the value of a record: the number of series that the query returned, or the class of a failure.
+type outcome int
+
+// These values are stored, and documented for users.
+const (
+	failedDuplicate outcome = -1 - iota
+	failedLimit
+	failedTimeout
+	failedData
+	failedInput
+	failedWrite
+	failedOther
+)
+
+func (o outcome) failed() bool { return o < 0 }
+
+// class names a failure. A later release may record classes that this one does not know.
+func (o outcome) class() string {
+	names := [...]string{"duplicate series", "limit", "timeout", "unavailable data", "failed input", "failed write", "other"}
+	return names[-1-max(o, failedOther)]
+}
+
+// failureOf returns the class of an error of rule.eval.
+func failureOf(err error) outcome {
+	overGroupLimit := strings.HasPrefix(err.Error(), "exceeded limit of ") // Prometheus has no type for it.
+	tooLarge := errors.As(err, new(*budget.TooLargeError)) || errors.As(err, new(promql.ErrTooManySamples))
+	switch {
+	case timedOut(err), errors.Is(err, errTemplateTimeout):
+		return failedTimeout
+	case status.DuplicateSeries(err):
+		return failedDuplicate
+	case overGroupLimit, tooLarge, errors.Is(err, series.ErrLimit), errors.Is(err, status.ErrSaturated):
+		return failedLimit
+	case Temporary(err):
+		return failedData
+	}
+	return failedOther
+}
+
+// outcome is valid once the task's output has been written.
+func (t *task) outcome() outcome {
+	switch {
+	case t.rule.err == nil:
+		return outcome(t.rule.returned)
+	case t.inputErr != nil:
+		return failedInput
+	case t.evaluated:
+		return failedWrite
+	}
+	return failureOf(t.rule.err)
+}
+
+// The labels of a record.
+const (
+	ruleNameLabel    = "rule_name"
+	ruleIDLabel      = "rule_id"
+	ruleVersionLabel = "rule_version"
+)
+
+// RuleID identifies a rule for as long as it keeps its alerts. It is stored, so its inputs must not change.
+func RuleID(g *spec.Group, d *spec.RuleDefinition) string {
+	return fmt.Sprintf("%016x", xxhash.Sum64String(g.ID+d.Key))
+}
+
+// ruleVersion identifies all else that decides when a rule's alerts are active. It is stored too.
+func ruleVersion(d *spec.RuleDefinition, sc spec.Schedule) string {
+	text := fmt.Sprintf("%d %d %d %d %d %s", d.For, d.KeepFiringFor, sc.Interval, sc.Phase, sc.Offset, d.Text)
+	return fmt.Sprintf("%016x", xxhash.Sum64String(text))
+}
+
+func recordKey(g *spec.Group, d *spec.RuleDefinition, sc spec.Schedule) []byte {
+	return series.AppendKey(nil, labels.FromStrings(
+		labels.MetricName, series.RuleResultMetric, ruleNameLabel, human.Truncate(d.Name(), spec.MaxNameBytes),
+		ruleIDLabel, RuleID(g, d), ruleVersionLabel, ruleVersion(d, sc)))
+}
+
+const (
+	// RecordEvery is how long records wait, so that the groups of a tenant share a write.
+	RecordEvery = 5 * time.Second
+	// maxQueuedRecords bounds the memory of a node whose writes fail. Further records are dropped.
+	maxQueuedRecords = 250_000
+)
+
+// Recorder writes the records of all runners of a node. It is safe for concurrent use.
+type Recorder struct {
+	sink    series.Sink
+	host    Host
+	writing *semaphore.Weighted // Keeps the records in order, because that of a retry replaces the failure's.
+
+	mu     sync.Mutex
+	queues map[recordOwner]*recordQueue
+	queued int
+}
+
+// recordOwner tells a deleted tenant from a new one with the same name.
+type recordOwner struct {
+	tenant   series.Tenant
+	deletion string
+}
+
+type recordQueue struct {
+	group *spec.Group // Any of the owner's.
+	batch series.Batch
+}
+
+// NewRecorder returns a Recorder that discards all records if sink is nil.
+func NewRecorder(sink series.Sink, host Host) *Recorder {
+	return &Recorder{sink: sink, host: host, writing: semaphore.NewWeighted(1), queues: map[recordOwner]*recordQueue{}}
+}
+
+// add queues a record. It does not block.
+func (c *Recorder) add(g *spec.Group, key []byte, at time.Time, o outcome) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.sink == nil || c.queued >= maxQueuedRecords {
+		return
+	}
+	owner := recordOwner{g.Tenant, g.Deletion}
+	if c.queues[owner] == nil {
+		c.queues[owner] = &recordQueue{group: g, batch: series.Batch{Origin: series.OriginSelf}}
+	}
+	b := &c.queues[owner].batch
+	b.Entries = append(b.Entries, series.Entry{Key: key, Samples: 1})
+	b.Samples = append(b.Samples, series.Sample{T: at.UnixMilli(), V: float64(o)})
+	c.queued++
+}
+
+// Flush writes the queued records. Those that fail with a temporary error stay queued.
+func (c *Recorder) Flush(ctx context.Context) (failure error) {
+	if err := c.writing.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer c.writing.Release(1)
+	c.mu.Lock()
+	taken := c.queues
+	c.queues = map[recordOwner]*recordQueue{}
+	c.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, WriteTimeout)
+	defer cancel()
+	for owner, q := range taken {
+		written, err := store(ctx, c.host, c.sink, q.group, &q.batch)
+		if err == nil {
+			_, err = rejections(&written)
+		}
+		c.settle(owner, q, Temporary(classifyWrite(err)))
+		if err != nil && !c.host.Deleted(q.group) {
+			failure = fmt.Errorf("tenant %s: %w", owner.tenant, err)
+		}
+	}
+	return failure
+}
+
+// settle frees the records of a write, or puts them back in front of those that have been queued since.
+func (c *Recorder) settle(owner recordOwner, q *recordQueue, retry bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !retry {
+		c.queued -= len(q.batch.Samples)
+		return
+	}
+	if newer := c.queues[owner]; newer != nil {
+		q.batch.Entries = append(q.batch.Entries, newer.batch.Entries...)
+		q.batch.Samples = append(q.batch.Samples, newer.batch.Samples...)
+	}
+	c.queues[owner] = q
+}
+
+// AwaitWrites returns when the writes that are running have ended. Later ones check their tenant again.
+func (c *Recorder) AwaitWrites(ctx context.Context) error {
+	err := c.writing.Acquire(ctx, 1)
+	if err == nil {
+		c.writing.Release(1)
+	}
+	return err
+}
