@@ -11,6 +11,7 @@ var nodeFlags = map[string][]string{
 	"check-config":              {"config.file", "config.expand-env", "data.dir", "web.listen-address", "web.config.file"},
 	"check-rules":               {"config.file", "enable-feature"},
 	"rules backfill":            {"enable-feature"},
+	"rules replay":              {"enable-feature"},
 	"check-health":              {"web.listen-address", "web.config.file", "web.external-url", "web.route-prefix"},
 	"config":                    {"config.file", "config.expand-env", "storage.retention", "storage.tsdb.retention.time", "storage.tsdb.retention.size", "roles", "self-monitoring", "enable-feature", "web.max-connections", "log.level"},
 	"fsck":                      {"config.file", "data.dir"},

@@ -126,6 +126,8 @@ func dispatchWithConfig(ctx context.Context, cli *commandLine, command string, s
 		return cli.rules.runCheck(cfg, stdout)
 	case cli.rules.backfill.FullCommand():
 		return cli.rules.runBackfill(ctx, cfg, stdout)
+	case cli.rules.replay.FullCommand():
+		return cli.rules.replay.run(ctx, cfg, stdout)
 	case cli.fsck.FullCommand():
 		return runFsck(ctx, cli.flags, cfg, stdout)
 	case cli.compact.FullCommand():

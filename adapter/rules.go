@@ -20,9 +20,12 @@ import (
 	"herringbone/storage/series"
 )
 
-// ruleCommands are check-rules and rules backfill.
+const startHelp = "Start time: RFC 3339 (2026-01-31T12:00:00Z), a date (2026-01-31, midnight UTC), a relative time (now-1h or -1h) or Unix seconds."
+
+// ruleCommands are check-rules, rules backfill and rules replay.
 type ruleCommands struct {
 	check, backfill *kingpin.CmdClause
+	replay          replayCommand
 
 	files, records []string
 	period         selection
@@ -32,13 +35,14 @@ type ruleCommands struct {
 func (c *ruleCommands) register(app *kingpin.Application) {
 	c.check = app.Command("check-rules", "Validate Prometheus rule files. Exits with status 1 if a file is invalid.")
 	c.check.Arg("files", "Rule files to check. Defaults to the rule_files of --config.file.").StringsVar(&c.files)
-	c.backfill = app.Command("rules", "Work with recording rules.").
-		Command("backfill", "Compute the history of recording rules on a running node. If the command is interrupted, run it again to continue.")
+	parent := app.Command("rules", "Work with recording and alerting rules.")
+	c.backfill = parent.Command("backfill", "Compute the history of recording rules on a running node. If the command is interrupted, run it again to continue.")
 	c.backfill.Arg("files", "Rule files. Alerting rules are skipped.").Required().StringsVar(&c.files)
-	c.backfill.Flag("start", "Start time: RFC 3339 (2026-01-31T12:00:00Z), a date (2026-01-31, midnight UTC), a relative time (now-1h or -1h) or Unix seconds.").PlaceHolder("TIME").Required().StringVar(&c.period.start)
+	c.backfill.Flag("start", startHelp).PlaceHolder("TIME").Required().StringVar(&c.period.start)
 	c.backfill.Flag("end", "End time, in the same format as --start. Defaults to one minute ago.").PlaceHolder("TIME").StringVar(&c.period.end)
 	c.backfill.Flag("record", "Only compute the rules that record this metric. Repeatable.").PlaceHolder("METRIC").StringsVar(&c.records)
 	c.node.register(c.backfill)
+	c.replay.register(parent)
 }
 
 func (c *ruleCommands) runCheck(cfg config.Config, out io.Writer) error {
@@ -73,15 +77,22 @@ func (c *ruleCommands) runCheck(cfg config.Config, out io.Writer) error {
 	return result
 }
 
-// selectRules returns the recording rules to backfill, in dependency order.
-func (c *ruleCommands) selectRules(cfg config.Config) (list []transfer.BackfillRule, err error) {
-	var all []*spec.Group
-	for _, path := range c.files {
+func loadRuleFiles(paths []string, cfg config.Config) (all []*spec.Group, err error) {
+	for _, path := range paths {
 		groups, err := spec.LoadFile(path, series.DefaultTenant, cfg.Query.Options().Parser())
 		if err != nil {
 			return nil, err
 		}
 		all = append(all, groups...)
+	}
+	return all, nil
+}
+
+// selectRules returns the recording rules to backfill, in dependency order.
+func (c *ruleCommands) selectRules(cfg config.Config) (list []transfer.BackfillRule, err error) {
+	all, err := loadRuleFiles(c.files, cfg)
+	if err != nil {
+		return nil, err
 	}
 	found := map[string]bool{}
 	runner.VisitInBackfillOrder(all, func(g *spec.Group, i int) {

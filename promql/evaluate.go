@@ -14,6 +14,7 @@ import (
 	"herringbone/promql/engine"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
 
@@ -25,10 +26,22 @@ func (o Options) Parser() parser.Parser {
 // Evaluate runs a query without HTTP, under the same admission control and limits as a request. It is an instant query at
 // start if step is 0. The result is only valid until use returns. A result that may be incomplete is a series.ErrNotReady.
 func (a *API) Evaluate(ctx context.Context, t series.Tenant, expr string, start, end time.Time, step time.Duration, use func(parser.Value, annotations.Annotations) error) error {
+	return Restricted{API: a}.Evaluate(ctx, t, expr, start, end, step, use)
+}
+
+// Restricted evaluates queries for a caller who may read only the series that Filter allows.
+type Restricted struct {
+	API    *API
+	Filter restrict.Filter
+}
+
+// Evaluate is like API.Evaluate.
+func (r Restricted) Evaluate(ctx context.Context, t series.Tenant, expr string, start, end time.Time, step time.Duration, use func(parser.Value, annotations.Annotations) error) error {
+	a := r.API
 	ctx, cancel := context.WithTimeout(ctx, a.opts.Timeout) // For all attempts together.
 	defer cancel()
 	admitter := limits.Admitter{Limits: a.opts.Limits, Memory: a.opts.Memory, Tracker: a.opts.Tracker}
-	_, admitted, err := admitter.Admit(ctx, limits.Request{Tenants: series.NewTenantSet(t), Kind: queries.PromQL, Text: expr, MaxWait: a.opts.Timeout})
+	_, admitted, err := admitter.Admit(ctx, limits.Request{Tenants: series.NewTenantSet(t), Filter: r.Filter, Kind: queries.PromQL, Text: expr, MaxWait: a.opts.Timeout})
 	if err != nil {
 		return err
 	}

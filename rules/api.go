@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	promrules "github.com/prometheus/prometheus/rules"
@@ -43,8 +44,7 @@ func (m *Manager) Handler(tenantOf func(*http.Request) (series.TenantSet, error)
 				err = serve(w, r, t)
 			}
 			if err != nil {
-				code := status.Prepare(w, err)
-				envelope.Write(w, code, envelope.Failure(status.Type(code), redact(err.Error())))
+				respondError(w, err)
 			}
 		})
 	}
@@ -59,6 +59,11 @@ func singleTenant(serve func(http.ResponseWriter, *http.Request, series.Tenant) 
 		}
 		return serve(w, r, tenants[0])
 	}
+}
+
+func respondError(w http.ResponseWriter, err error) {
+	code := status.Prepare(w, err)
+	envelope.Write(w, code, envelope.Failure(status.Type(code), redact(err.Error())))
 }
 
 func respond(w http.ResponseWriter, code int, data any) error {
@@ -185,7 +190,7 @@ func (m *Manager) serveRules(w http.ResponseWriter, r *http.Request, t series.Te
 		for _, d := range g.ParsedRules {
 			if f.matches(d) {
 				s := saved[d.Key]
-				s.Warnings = slices.Concat(s.Warnings, warnings)
+				s.Warnings = slices.Concat(s.Warnings, s.Findings.Warnings(), warnings)
 				if g != local {
 					s.Warnings = append(s.Warnings, "this is the definition that was last evaluated, but this node's rule file differs: reload all nodes with the same files")
 				}
@@ -234,8 +239,11 @@ type recordingRule struct {
 
 type alertingRule struct {
 	apiv1.AlertingRule
-	ID       string   `json:"id"`
-	Warnings []string `json:"warnings,omitempty"`
+	ID         string    `json:"id"`
+	Warnings   []string  `json:"warnings,omitempty"`
+	Notes      []string  `json:"notes,omitempty"`
+	CannotFire bool      `json:"cannotFire,omitempty"`
+	MissedAt   time.Time `json:"missedAt,omitzero"`
 }
 
 func describeRule(d *spec.RuleDefinition, id string, s runner.SavedRule, excludeAlerts bool) apiv1.Rule {
@@ -262,7 +270,8 @@ func describeRule(d *spec.RuleDefinition, id string, s runner.SavedRule, exclude
 	if !excludeAlerts {
 		out.Alerts = activeAlerts(s.Alerts)
 	}
-	return alertingRule{out, id, s.Warnings}
+	f := s.Findings
+	return alertingRule{AlertingRule: out, ID: id, Warnings: s.Warnings, Notes: f.Notes, CannotFire: len(f.CannotFire) > 0, MissedAt: f.MissedAt}
 }
 
 func seconds[D ~int64](d D) float64 { return float64(d) / 1e9 }

@@ -76,18 +76,20 @@ func withBackfillStatus(err error) error {
 	return err
 }
 
-// identify returns a group with the timestamps of the running group that has the same name and rule, even if the path of its file
+// identify returns a group with the ID and the timestamps of the running group that has the same name and rule, even if the path of its file
 // is spelled differently. Otherwise, backfilled and evaluated samples would be interleaved.
 func identify(g *spec.Group, running []*spec.Group, key string) *spec.Group {
 	i := slices.IndexFunc(running, func(o *spec.Group) bool { return o.Name == g.Name && o.Namespace == g.Namespace })
 	if i < 0 {
-		i = slices.IndexFunc(running, func(o *spec.Group) bool {
-			return o.Name == g.Name && slices.ContainsFunc(o.ParsedRules, func(d spec.RuleDefinition) bool { return d.Key == key })
-		})
+		i = slices.IndexFunc(running, func(o *spec.Group) bool { return o.Name == g.Name && hasRule(o, key) })
 	}
 	own := *g
 	if own.FromFile = true; i >= 0 {
-		own.FromFile, own.Namespace = running[i].FromFile, running[i].Namespace
+		own.FromFile, own.Namespace, own.ID = running[i].FromFile, running[i].Namespace, running[i].ID
 	}
 	return &own
+}
+
+func hasRule(g *spec.Group, key string) bool {
+	return slices.ContainsFunc(g.ParsedRules, func(d spec.RuleDefinition) bool { return d.Key == key })
 }

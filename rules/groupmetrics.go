@@ -13,12 +13,13 @@ import (
 
 // groupMetrics have a series for each group that this node evaluates.
 type groupMetrics struct {
-	failing, lastDuration, late, history, senderDelay, unrouted *prometheus.GaugeVec
+	failing, warned, lastDuration, late, history, senderDelay, unrouted *prometheus.GaugeVec
 }
 
 func newGroupMetrics(f instrument.Factory) *groupMetrics {
 	return &groupMetrics{
 		failing:      f.GaugeVec("group_failing_rules", "Number of rules in a group whose latest evaluation failed.", "tenant", "file", "group"),
+		warned:       f.GaugeVec("group_rules_with_warnings", "Number of alerting rules in a group that cannot fire, or that have missed an alert in the last day because samples arrived late.", "tenant", "file", "group"),
 		lastDuration: f.GaugeVec("group_last_duration_seconds", "Total duration of the latest evaluations of a group's rules.", "tenant", "file", "group"),
 		late:         f.GaugeVec("group_overdue_seconds", "How long the next evaluation of a group's most delayed rule is overdue.", "tenant", "file", "group"),
 		history:      f.GaugeVec("group_history_lag_seconds", "Age of the oldest evaluation of a group that still has to be filled in.", "tenant", "file", "group"),
@@ -29,7 +30,7 @@ func newGroupMetrics(f instrument.Factory) *groupMetrics {
 
 func (m *metrics) forget(g *spec.Group) {
 	m.runners.Forget(g)
-	for _, v := range []*prometheus.GaugeVec{m.failing, m.lastDuration, m.late, m.history, m.senderDelay, m.unrouted} {
+	for _, v := range []*prometheus.GaugeVec{m.failing, m.warned, m.lastDuration, m.late, m.history, m.senderDelay, m.unrouted} {
 		v.DeleteLabelValues(runner.MetricLabels(g)...)
 	}
 }
@@ -48,6 +49,7 @@ func (m *Manager) measure() {
 		}
 		g, ls := m.metrics, runner.MetricLabels(r.Group())
 		g.failing.WithLabelValues(ls...).Set(float64(s.Failing))
+		g.warned.WithLabelValues(ls...).Set(float64(s.Warned))
 		g.unrouted.WithLabelValues(ls...).Set(float64(unrouted))
 		g.lastDuration.WithLabelValues(ls...).Set(s.Duration.Seconds())
 		g.late.WithLabelValues(ls...).Set(s.Overdue.Seconds())

@@ -22,6 +22,8 @@ import (
 	"herringbone/storage/aggregate"
 	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
+	"herringbone/storage/reason"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
 
@@ -44,7 +46,10 @@ type Catalog interface {
 type Options struct {
 	Catalog Catalog
 	Engine  func() runner.QueryFunc // Returns the current query engine, which a reload can replace.
-	Sink    series.Sink             // If nil, the node serves the API but evaluates nothing.
+	// RestrictedEngine is like Engine, for a caller who may read only some series.
+	RestrictedEngine func(restrict.Filter) runner.QueryFunc
+	Explain          func() reason.Func // If it is nil, rules are not checked, and ReplayHandler must not be used.
+	Sink             series.Sink        // If nil, the node serves the API but evaluates nothing.
 	// RepairSink stores results that replace earlier ones. It must not forward them, because most destinations reject a
 	// second value for a timestamp. It is required if Sink is set.
 	RepairSink series.Sink
@@ -83,6 +88,7 @@ type Manager struct {
 	notifier    *notify.Notifier
 	checkpoints *checkpoints
 	parsing     *work.FairSemaphore[series.Tenant] // See Manager.parse.
+	replaying   *work.FairSemaphore[series.Tenant] // One request per tenant.
 	senders     *senders.Tracker
 	deleteTimes deleteTimes
 	reports     reportTable
@@ -126,7 +132,8 @@ func New(o Options, s spec.Settings) (*Manager, error) {
 	m := &Manager{
 		opts: o, runners: map[string]*runner.Runner{}, suspended: map[string]suspendedRunner{}, notifier: notify.New(o.Registerer, o.Logger),
 		parsing: work.NewFairSemaphore(maxParsing, func(series.Tenant) int64 { return 1 }), senders: senders.New(o.Logger),
-		checking: semaphore.NewWeighted(1), refreshing: semaphore.NewWeighted(1), reporting: semaphore.NewWeighted(1),
+		replaying: work.NewFairSemaphore(work.Unbounded, func(series.Tenant) int64 { return 1 }),
+		checking:  semaphore.NewWeighted(1), refreshing: semaphore.NewWeighted(1), reporting: semaphore.NewWeighted(1),
 		reports: reportTable{direct: map[string]directReport{}}, copies: map[string]*stateCopy{}, peerSlots: map[string]time.Time{},
 		deleteTimes: deleteTimes{catalog: o.Catalog, latest: map[series.Tenant]observedDelete{}},
 	}
@@ -138,7 +145,7 @@ func New(o Options, s spec.Settings) (*Manager, error) {
 		MultiTenant: o.MultiTenant, Aggregates: o.Aggregates, Logger: o.Logger,
 		LiveCapacity: runner.NewCapacity(o.MaxConcurrency), BackgroundCapacity: runner.NewCapacity(o.MaxConcurrency / 4),
 		Memory: runner.NewStateMemory(runner.MaxStateBytes), Senders: m.senders, SenderFor: m.notifier.Sender, Metrics: m.metrics.runners,
-		Recorder: runner.NewRecorder(o.RecordSink, host{m}),
+		RestrictedEngine: o.RestrictedEngine, Explain: o.Explain, Recorder: runner.NewRecorder(o.RecordSink, host{m}),
 	}
 	return m, m.Configure(s)
 }

@@ -271,6 +271,8 @@ func (x teams) everyRoute() {
 			}
 		case writeBody(name, "m", "a") != "":
 			x.checkWrite(path, fmt.Sprint("w", i))
+		case short == "rules/replay":
+			x.compareReplays(request)
 		case short == "status/identity":
 			if got := x.ok(token, request, ""); !strings.Contains(got, `"selectors":["{team=~`) {
 				x.t.Errorf("%s: %s", request, got)
@@ -285,6 +287,31 @@ func (x teams) everyRoute() {
 			x.t.Errorf("%s admits restricted callers, but is not checked", route.pattern)
 		}
 	}
+}
+
+// compareReplays requires the same results, reasons and hints as in a tenant that lacks the hidden series.
+func (x teams) compareReplays(request string) {
+	const group = `name: g
+query_offset: 0s
+interval: 10s
+rules:
+- {alert: High, expr: m > 100}
+- {alert: Hidden, expr: secret_metric}
+- {alert: Misspelt, expr: secret_metrik}
+- {alert: OtherTeam, expr: 'm{team="secrex"}'}
+- {alert: Join, expr: 'own * on () group_left m{id=~"1|secret"}'}
+- {alert: Template, expr: own, labels: {all: '{{ query "count(m)" | first | value }}'}}
+`
+	now := time.Now().Unix()
+	x.status(request, x.call(x.restricted, fmt.Sprintf("%s?start=%d&file=f&group=g", request, now-300), ""), "403")
+	request = fmt.Sprintf("%s?start=%d&end=%d", request, now-300, now)
+	get := func(token, more string) string { return x.ok(token, request+more, group) }
+	want := get(x.only, "")
+	if whole := get(x.whole, ""); !strings.Contains(whole, `"all":"5"`) || !strings.Contains(want, `"all":"3"`) {
+		x.t.Errorf("%s does not read the hidden series: %s", request, whole)
+	}
+	x.same(request, get(x.restricted, ""), want)
+	x.same(request+" with extra_filters", get(x.whole, "&"+url.Values{"extra_filters[]": ownSeries[1]}.Encode()), want)
 }
 
 // constantRoutes return the same to every tenant.

@@ -40,6 +40,7 @@ type api struct {
 	flush func(context.Context) error
 
 	rules    http.Handler // /config/v1/rules, and backfill.
+	replay   http.Handler // /api/v1/rules/replay.
 	identity http.Handler // /api/v1/status/identity.
 	iceberg  http.Handler // What is below /v1/iceberg.
 

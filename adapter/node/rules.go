@@ -14,11 +14,15 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
+	"herringbone/promql"
 	"herringbone/ring"
 	"herringbone/rules"
 	"herringbone/rules/runner"
 	"herringbone/rules/spec"
 	"herringbone/storage/limits"
+	"herringbone/storage/queries"
+	"herringbone/storage/reason"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
 
@@ -58,7 +62,11 @@ func (n *node) openRules() error {
 	o := rules.Options{
 		Catalog: n.dir.Catalog, Aggregates: n.store, MaxConcurrency: n.cfg.Rules.MaxConcurrency, Registerer: n.registry, Logger: n.log,
 		Node: n.dir.Node, Cluster: n.cfg.Cluster.Replicas > 1, Zone: n.cfg.Cluster.Zone,
-		Engine:    func() runner.QueryFunc { return n.promql.Load().Evaluate },
+		Engine:  func() runner.QueryFunc { return n.promql.Load().Evaluate },
+		Explain: func() reason.Func { return n.promql.Load().ExplainEmpty },
+		RestrictedEngine: func(f restrict.Filter) runner.QueryFunc {
+			return promql.Restricted{API: n.promql.Load(), Filter: f}.Evaluate
+		},
 		Available: n.canEvaluateRules, CatalogOutage: n.dir.Catalog.Away,
 		Limits:    func(t series.Tenant) *limits.Limits { return n.tenantLimits.Load().of(t) },
 		Retained:  func(t series.Tenant) time.Duration { return n.tenantLimits.Load().config.Retained(t) },
@@ -133,5 +141,6 @@ func (r *routes) rules() []route {
 		{"DELETE /config/v1/rules/{namespace}", forEditors, edit},
 		{"DELETE /config/v1/rules/{namespace}/{group}", forEditors, edit},
 		{"POST " + rules.BackfillPath, forEditors, edit},
+		{"POST " + rules.ReplayPath, forSeriesReaders, r.sameOrigin(queries.WithClient(r.whenReady(func(a *api) http.Handler { return a.replay })))},
 	}
 }

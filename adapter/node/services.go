@@ -68,6 +68,7 @@ func (n *node) openServices() error {
 		write: write, query: query, sql: sql, flush: n.store.FlushLocal, nodes: http.HandlerFunc(n.serveNodes), usage: http.HandlerFunc(n.serveUsage),
 		ring:     n.ring,
 		rules:    n.rules.Handler(access.TenantIDs),
+		replay:   n.onlyStatus(n.rules.ReplayHandler(access.Scope)),
 		identity: http.HandlerFunc(n.serveIdentity),
 		backup:   http.HandlerFunc(n.serveBackup), forget: http.HandlerFunc(n.ring.ServeForget), shards: http.HandlerFunc(n.ring.ServeShards),
 	}

@@ -120,7 +120,7 @@ func (b *backfill) run(ctx context.Context, first time.Time, steps int, step tim
 				return err
 			}
 		}
-		v, err := b.env.instantQuery(b.host, b.group, b.rule)(ctx, b.rule.Text, before.Add(time.Duration(i)*step))
+		v, err := instantQuery(b.env.Engine(), b.host, b.group, b.rule)(b.group.AsSource(ctx), b.rule.Text, before.Add(time.Duration(i)*step))
 		if err != nil {
 			return queryError(err)
 		}
@@ -146,26 +146,14 @@ func (b *backfill) queryRange(ctx context.Context, start time.Time, steps int, s
 		if !ok {
 			return fmt.Errorf("range query returned a %s", v.Type())
 		}
-		rest := slices.Clone(matrix)
+		results := newStepper(matrix)
 		for i := 0; i <= steps && failed == nil; i++ {
-			failed = record(i, takeStep(rest, start.Add(time.Duration(i)*step).UnixMilli()))
+			v, _ := results.next(start.Add(time.Duration(i) * step).UnixMilli())
+			failed = record(i, v)
 		}
 		return nil
 	})
 	return errors.Join(queryError(err), failed)
-}
-
-// takeStep removes the samples at t from the start of each series, and returns them.
-func takeStep(m promql.Matrix, t int64) (v promql.Vector) {
-	for i := range m {
-		switch s := &m[i]; {
-		case len(s.Floats) > 0 && s.Floats[0].T == t:
-			v, s.Floats = append(v, promql.Sample{Metric: s.Metric, T: t, F: s.Floats[0].F}), s.Floats[1:]
-		case len(s.Histograms) > 0 && s.Histograms[0].T == t:
-			v, s.Histograms = append(v, promql.Sample{Metric: s.Metric, T: t, H: s.Histograms[0].H.Copy()}), s.Histograms[1:]
-		}
-	}
-	return v
 }
 
 // queryError returns a QueryError for a failed query, unless it is worth retrying.

@@ -10,7 +10,8 @@ import (
 // recheckEvery is how often a lane looks whether the rules and samples that it waits for are ready.
 const recheckEvery = time.Second
 
-// runBackground runs the two lanes of low priority. A group is repaired only while none of its gaps can be filled.
+// runBackground runs the two lanes of low priority. A group is repaired only while none of its gaps can be filled, and its
+// alerting rules are checked last.
 func (r *Runner) runBackground(ctx context.Context) {
 	catchUp, repair := r.catchUpLane(), r.repairLane()
 	for ctx.Err() == nil {
@@ -18,6 +19,7 @@ func (r *Runner) runBackground(ctx context.Context) {
 		if r.pass(ctx, catchUp) || r.pass(ctx, repair) {
 			continue
 		}
+		r.check(ctx)
 		select {
 		case <-ctx.Done():
 		case <-r.wakeBackground:

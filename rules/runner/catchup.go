@@ -114,7 +114,7 @@ func alertSamples(alerts []SavedAlert, slot time.Time) (v promql.Vector) {
 		}
 		v = append(v,
 			promql.Sample{Metric: b.Set(labels.MetricName, series.ForStateMetric).Labels(), F: float64(a.ActiveAt.Unix())},
-			promql.Sample{Metric: b.Set(labels.MetricName, series.AlertsMetric).Set("alertstate", state.String()).Labels(), F: 1})
+			promql.Sample{Metric: b.Set(labels.MetricName, series.AlertsMetric).Set(alertStateLabel, state.String()).Labels(), F: 1})
 	}
 	return v
 }

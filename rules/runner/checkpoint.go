@@ -40,6 +40,7 @@ type SavedRule struct {
 	Warnings []string      `json:"warnings,omitempty"`
 	Progress progress      `json:"progress,omitzero"`
 	Repair   repairState   `json:"repair,omitzero"`
+	Findings Findings      `json:"findings,omitzero"`
 	// StalledAt is the slot since which every evaluation has failed for lack of data. See lacksData.
 	StalledAt time.Time `json:"stalledAt,omitzero"`
 }

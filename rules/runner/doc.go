@@ -12,7 +12,9 @@
 // saved state. It can repeat the last few slots, which writes the same samples again unless a rule reads its own results
 // or its inputs have changed. Repairs go back much further, so they exclude those cases (see repair.go).
 //
-// Backfill (backfill.go) computes the history of one recording rule on request, without a Runner.
+// Backfill (backfill.go) computes the history of one recording rule on request, without a Runner. Replay (replay.go) evaluates
+// an alerting rule over stored samples, and compares it with the records that live evaluations leave (record.go). A Runner also
+// uses it to check its own rules (check.go).
 //
 // Prometheus' rules package provides the semantics of a single rule (rule.go). Its Group and Manager are not used: they
 // cannot restore keep_firing_for, do not retry, and wait for one commit per rule.

@@ -15,6 +15,8 @@ import (
 	"herringbone/rules/spec"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/limits"
+	"herringbone/storage/reason"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
 
@@ -24,9 +26,12 @@ type QueryFunc func(ctx context.Context, t series.Tenant, expr string, start, en
 
 // Env is what all runners of a node share. It does not change once it is in use.
 type Env struct {
-	Engine     func() QueryFunc // Returns the current query engine.
-	Sink       series.Sink
-	RepairSink series.Sink // For results that replace earlier ones.
+	Engine func() QueryFunc // Returns the current query engine.
+	// RestrictedEngine is like Engine, for a caller who may read only some series.
+	RestrictedEngine func(restrict.Filter) QueryFunc
+	Explain          func() reason.Func // If it is nil, rules are not checked, and cannot be replayed.
+	Sink             series.Sink
+	RepairSink       series.Sink // For results that replace earlier ones.
 	// Retained returns the age up to which all samples of a tenant are certain to remain as raw samples, or 0 for any age.
 	Retained    func(series.Tenant) time.Duration
 	Limits      func(series.Tenant) *limits.Limits
@@ -67,9 +72,9 @@ type Host interface {
 	Offline() bool
 }
 
-func (e *Env) instantQuery(host Host, g *spec.Group, r *rule) promrules.QueryFunc {
+func instantQuery(engine QueryFunc, host Host, g *spec.Group, r *rule) promrules.QueryFunc {
 	return func(ctx context.Context, expr string, at time.Time) (result promql.Vector, err error) {
-		err = e.Engine()(g.AsSource(ctx), g.Tenant, expr, at, at, 0, func(v parser.Value, warnings annotations.Annotations) error {
+		err = engine(ctx, g.Tenant, expr, at, at, 0, func(v parser.Value, warnings annotations.Annotations) error {
 			switch v := v.(type) {
 			case promql.Vector:
 				result = slices.Clone(v)

@@ -165,12 +165,12 @@ func (r *Runner) evaluate(ctx context.Context, l *lane, t *task) {
 	}()
 	e := &evaluation{
 		Settings: r.host.Settings(), slot: t.slot, offset: r.schedule.Offset, limit: r.group.Limit, tenant: tenant,
-		maxAlerts: r.env.Limits(tenant).AlertsPerRule, query: r.env.instantQuery(r.host, r.group, rule), yield: func() { t.turn.yield(ctx) },
+		maxAlerts: r.env.Limits(tenant).AlertsPerRule, query: instantQuery(r.env.Engine(), r.host, r.group, rule), yield: func() { t.turn.yield(ctx) },
 	}
 	if !r.group.FromFile {
 		e.memory = r.env.Memory
 	}
-	t.samples, rule.err = l.eval(ctx, t, e)
+	t.samples, rule.err = l.eval(r.group.AsSource(ctx), t, e)
 }
 
 // record evaluates a recording rule. If the series of the previous slot are unknown, it first repeats that query, because

@@ -248,6 +248,9 @@ func (r *Runner) settleLive(t *task) {
 	if st.saved, st.Failing = saved, failed; t.slot.After(st.attempted) {
 		st.attempted = t.slot
 	}
+	if st.Alert != "" {
+		r.updateFindings(t)
+	}
 	// Alerting continues while writes fail. The catch-up lane writes the missing series.
 	if st.interrupted = failed && (st.Record != "" || !t.evaluated); st.interrupted {
 		return

@@ -41,8 +41,10 @@ func (r *rule) cost() (n int64) {
 // allowance, background work could make a live rule fail.
 type allowance struct {
 	tenant series.Tenant
-	lane   int // The index in ruleState.workers.
+	lane   int // The index in ruleState.workers, or replayLane.
 }
+
+const replayLane = -1
 
 // StateMemory accounts for the state of stored groups. It is safe for concurrent use.
 type StateMemory struct {

@@ -108,7 +108,7 @@ func (p *rangeRepair) slot(i int) time.Time {
 func (p *rangeRepair) queryTime(i int) time.Time { return p.slot(i).Add(-p.schedule.Offset) }
 
 func (p *rangeRepair) query(ctx context.Context, expr string, use func(promql.Matrix) error) error {
-	return p.env.Engine()(p.group.AsSource(ctx), p.group.Tenant, expr, p.queryTime(0), p.queryTime(p.slots-1), p.schedule.Interval, func(v parser.Value, _ annotations.Annotations) error {
+	return p.env.Engine()(ctx, p.group.Tenant, expr, p.queryTime(0), p.queryTime(p.slots-1), p.schedule.Interval, func(v parser.Value, _ annotations.Annotations) error {
 		matrix, ok := v.(promql.Matrix)
 		if !ok {
 			return fmt.Errorf("range query returned a %s", v.Type())

@@ -233,7 +233,7 @@ func (r *rule) restore(ctx context.Context, saved []SavedAlert) error {
 			b := labels.NewBuilder(a.Labels)
 			written = append(written,
 				promql.Sample{Metric: b.Set(labels.MetricName, series.ForStateMetric).Labels()},
-				promql.Sample{Metric: b.Set(labels.MetricName, series.AlertsMetric).Set("alertstate", a.State().String()).Labels()})
+				promql.Sample{Metric: b.Set(labels.MetricName, series.AlertsMetric).Set(alertStateLabel, a.State().String()).Labels()})
 		}
 	}
 	r.written = seriesOf(written)

@@ -38,6 +38,7 @@ type ruleState struct {
 	repair          repairState
 	outdatedRepairs int // See settleRepair.
 	repairReport    repairReport
+	findings        Findings
 
 	live, catchUp, repairer worker
 
@@ -118,6 +119,7 @@ func New(ctx context.Context, env *Env, host Host, g *spec.Group, from *Checkpoi
 			w.rule.lane, w.rule.duration = lane, st.saved.Duration
 		}
 		r.restoreRepair(st)
+		r.restoreFindings(st)
 		if rule := st.live.rule; d.Alert != "" {
 			if err := rule.restore(ctx, st.saved.Alerts); err != nil {
 				r.log.Error("could not restore the state of alerts", "rule", d.Name(), "err", err)
@@ -193,7 +195,7 @@ func (r *Runner) snapshot() *Checkpoint {
 	}
 	for i, st := range r.rules {
 		s := st.saved
-		s.Progress, s.Repair = st.progress, st.repair
+		s.Progress, s.Repair, s.Findings = st.progress, st.repair, st.findings
 		c.Rules, c.Duration = append(c.Rules, s), c.Duration+s.Duration
 		if st.attempted.Before(c.Slot) {
 			c.Slot = st.attempted

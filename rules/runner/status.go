@@ -28,6 +28,7 @@ func (r *Runner) Progress(key string) (p RuleProgress, exists bool) {
 // Status summarizes the rules of a group.
 type Status struct {
 	Failing    int           // The rules whose latest evaluation failed.
+	Warned     int           // The rules that cannot fire, or have missed an alert.
 	Alerting   int           // The alerting rules.
 	Duration   time.Duration // Of the latest evaluations, in total.
 	Overdue    time.Duration // How long the next evaluation of the most delayed rule has been due.
@@ -41,6 +42,9 @@ func (r *Runner) Status(now time.Time) (s Status) {
 	for _, st := range r.rules {
 		if st.saved.Error != "" {
 			s.Failing++
+		}
+		if len(st.findings.Warnings()) > 0 {
+			s.Warned++
 		}
 		if st.Alert != "" {
 			s.Alerting++

@@ -20,6 +20,7 @@ type expression struct {
 	Selectors []selector
 	readsMore bool // It may read series that its selectors do not match.
 	usesTime  bool // It calls a function whose result can depend on the time of the query.
+	HasOr     bool // It has the operator or.
 	UsesRange bool // It refers to the start, end or step of the query.
 	// Reach bounds how far before the time of the query it reads, without the lookback. It is not valid if Unbounded is set.
 	Reach     time.Duration
@@ -73,6 +74,8 @@ func summarize(expr parser.Expr) expression {
 			e.UsesRange = e.UsesRange || n.RangeExpr != nil
 		case *parser.SubqueryExpr:
 			e.UsesRange = e.UsesRange || n.StartOrEnd != 0 || n.OriginalOffsetExpr != nil || n.RangeExpr != nil || n.StepExpr != nil
+		case *parser.BinaryExpr:
+			e.HasOr = e.HasOr || n.Op == parser.LOR
 		case *parser.Call:
 			e.usesTime = e.usesTime || dependsOnTime(n)
 			e.readsMore = e.readsMore || n.Func.Name == "info"

@@ -84,7 +84,7 @@ func TestExpensiveGroupsAreRejected(t *testing.T) {
 		{withLabel("{{" + strings.Repeat("(", 5000) + "1" + strings.Repeat(")", 5000) + "}}"), "nested deeper"},
 		{withLabel(strings.Repeat("{{if 1}}", 500) + strings.Repeat("{{end}}", 500)), "nested deeper"},
 	} {
-		if _, err := ParseGroup([]byte(c[0]), "t", "n", StoredParser); err == nil || !strings.Contains(err.Error(), c[1]) || len(err.Error()) > 2*maxErrorBytes {
+		if _, err := ParseGroup([]byte(c[0]), "t", "n", StoredParser); err == nil || !strings.Contains(err.Error(), c[1]) || len(err.Error()) > 2*MaxErrorBytes {
 			t.Errorf("%.60q: got %.200v, want %q", c[0], err, c[1])
 		}
 	}

@@ -24,12 +24,13 @@ const (
 	matcherOverhead = 64
 )
 
-const maxErrorBytes = 2 << 10
+// MaxErrorBytes bounds each message that a rule retains.
+const MaxErrorBytes = 2 << 10
 
 // Shorten bounds an error that is retained. Its message can quote labels and expressions of any length.
 func Shorten(err error) error {
-	if err == nil || len(err.Error()) <= maxErrorBytes {
+	if err == nil || len(err.Error()) <= MaxErrorBytes {
 		return err
 	}
-	return errors.New(strings.ToValidUTF8(err.Error()[:maxErrorBytes], "") + "…")
+	return errors.New(strings.ToValidUTF8(err.Error()[:MaxErrorBytes], "") + "…")
 }

@@ -1,0 +1,211 @@
+package runner
+
+import (
+	"context"
+	"fmt"
+	"runtime/debug"
+	"slices"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	promrules "github.com/prometheus/prometheus/rules"
+
+	"herringbone/internal/human"
+	"herringbone/rules/senders"
+	"herringbone/rules/spec"
+	"herringbone/storage/reason"
+	"herringbone/storage/restrict"
+)
+
+// This file finds alerting rules that look healthy, but lack data or have missed an alert. The checks have the lowest priority,
+// and never change an alert. A healthy rule must not get a warning, so whatever can have a good reason is only a note.
+
+const (
+	checkDataEvery = time.Hour
+	showMissedFor  = 24 * time.Hour
+)
+
+// Findings are what the checks know about one version of an alerting rule.
+type Findings struct {
+	Version string `json:"version"` // See ruleVersion.
+
+	NextCheck  time.Time `json:"nextCheck,omitzero"`
+	Notes      []string  `json:"notes,omitempty"` // The selectors without data.
+	CannotFire []string  `json:"cannotFire,omitempty"`
+
+	Round    time.Time `json:"round"` // The last repair round whose late samples have been checked.
+	Missed   string    `json:"missed,omitempty"`
+	MissedAt time.Time `json:"missedAt,omitzero"`
+}
+
+// Warnings returns the findings that need a person.
+func (f *Findings) Warnings() []string {
+	if f.Missed == "" {
+		return f.CannotFire
+	}
+	return slices.Concat(f.CannotFire, []string{f.Missed})
+}
+
+// restoreFindings continues from the saved state of a rule, unless the rule is new or has changed.
+func (r *Runner) restoreFindings(st *ruleState) {
+	if st.Alert == "" {
+		return
+	}
+	st.findings = st.saved.Findings
+	if version := ruleVersion(st.RuleDefinition, r.schedule); st.findings.Version != version {
+		st.findings = Findings{Version: version, Round: senders.RepairRounds(r.group.Tenant).AtOrBefore(time.Now())}
+	}
+}
+
+// updateFindings is called after a live evaluation of an alerting rule. The caller holds r.state.
+func (r *Runner) updateFindings(t *task) {
+	f := &t.state.findings
+	if t.evaluated && t.rule.returned > 0 {
+		f.Notes, f.CannotFire = nil, nil
+	}
+	if t.slot.Sub(f.MissedAt) > showMissedFor {
+		f.Missed, f.MissedAt = "", time.Time{}
+	}
+	if t.state.needsDataCheck(time.Now()) {
+		wake(r.wakeBackground)
+	}
+}
+
+func (st *ruleState) needsDataCheck(now time.Time) bool {
+	active := slices.ContainsFunc(st.saved.Alerts, func(a SavedAlert) bool { return a.State() != promrules.StateInactive })
+	healthy := !st.saved.Started.IsZero() && st.saved.Error == ""
+	return healthy && !active && !now.Before(st.findings.NextCheck)
+}
+
+// check runs the checks that are due. It stops early when other work is waiting.
+func (r *Runner) check(ctx context.Context) {
+	if r.env.Explain == nil {
+		return
+	}
+	changed, h := false, r.horizon()
+	round := senders.RepairRounds(r.group.Tenant).AtOrBefore(h.now)
+	for _, st := range r.rules {
+		if st.Alert == "" {
+			continue
+		}
+		if ctx.Err() != nil || h.waiting || h.arrived.IsZero() || r.liveIsQueued() {
+			break
+		}
+		r.state.Lock()
+		f, last, checkData := st.findings, st.Last, st.needsDataCheck(h.now)
+		r.state.Unlock()
+		if checkData {
+			r.inBackground(ctx, st, func(ctx context.Context) { r.checkData(ctx, st, last) })
+			changed = true
+		}
+		if !f.Round.Equal(round) && r.checkMissed(ctx, st, f.Round, round, last) {
+			changed = true
+		}
+	}
+	if changed {
+		r.Publish(ctx)
+	}
+}
+
+// inBackground runs the queries of one check, with a turn of the lanes of low priority.
+func (r *Runner) inBackground(ctx context.Context, st *ruleState, check func(context.Context)) {
+	t := turn{slots: r.env.BackgroundCapacity.slots, tenant: r.group.Tenant}
+	defer t.give()
+	defer func() { // As in Runner.evaluate.
+		if p := recover(); p != nil {
+			r.log.Error("panic while checking a rule", "rule", st.Name(), "err", p, "stack", string(debug.Stack()))
+		}
+	}()
+	if t.take(ctx) {
+		check(r.group.AsSource(ctx))
+	}
+}
+
+// checkData finds the selectors that left a rule without a result at a slot. Rules are often loaded before their senders start,
+// so a new note is checked again after rules.max_wait, and only then can it become a warning.
+func (r *Runner) checkData(ctx context.Context, st *ruleState, slot time.Time) {
+	s, at := r.host.Settings(), slot.Add(-r.schedule.Offset)
+	r.state.Lock()
+	st.findings.NextCheck = time.Now().Round(0).Add(checkDataEvery)
+	r.state.Unlock()
+	reasons, err := r.env.Explain()(ctx, r.group.Tenant, restrict.Filter{}, st.Text, at, at, 0)
+	if err != nil || r.host.CheckTenant(ctx, r.group) != nil {
+		return
+	}
+	var notes []string
+	for _, why := range reasons {
+		if why.Kind.NoData() && len(notes) < maxWarnings {
+			notes = append(notes, shortText(why.Text))
+		}
+	}
+	warnings := cannotFire(reasons, st.RuleDefinition, s, r.host.Graph().writersIn(r.group.Tenant))
+
+	r.state.Lock()
+	defer r.state.Unlock()
+	f := &st.findings
+	if len(notes) > 0 && len(f.Notes) == 0 {
+		f.NextCheck, warnings = time.Now().Round(0).Add(s.MaxWait), nil
+	}
+	if len(warnings) > 0 && len(f.CannotFire) == 0 {
+		r.log.Warn("alerting rule cannot fire", "rule", st.Name(), "reason", warnings[0])
+	}
+	f.Notes, f.CannotFire = notes, warnings
+}
+
+// cannotFire returns a warning for each selector that asks for a sender which does not exist. A missing metric is not enough,
+// because an error counter may rightly have no series.
+func cannotFire(reasons []reason.Reason, d *spec.RuleDefinition, s *spec.Settings, writers map[string][]input) (warnings []string) {
+	for _, why := range reasons {
+		i := slices.IndexFunc(s.SenderLabels, func(name string) bool { return why.UnknownValues[name] != "" })
+		if i >= 0 && !mayBeWritten(why.Matchers, writers) {
+			name := s.SenderLabels[i]
+			text := fmt.Sprintf("This rule cannot fire, because no series has had %s=%q for a week. %s", name, why.UnknownValues[name], why.Text)
+			warnings = append(warnings, shortText(text))
+		}
+	}
+	if otherSideMayFire := d.HasOr && len(warnings) < len(reasons); otherSideMayFire {
+		return nil
+	}
+	return warnings[:min(len(warnings), maxWarnings)]
+}
+
+// mayBeWritten reports whether a rule may write the metric of a selector.
+func mayBeWritten(selector []*labels.Matcher, writers map[string][]input) bool {
+	for metric := range writers {
+		if !slices.ContainsFunc(selector, func(m *labels.Matcher) bool { return m.Name == labels.MetricName && !m.Matches(metric) }) {
+			return true
+		}
+	}
+	return false
+}
+
+// checkMissed replays the slots that can read the late samples of the rounds in (after, round]. It reports whether it has.
+func (r *Runner) checkMissed(ctx context.Context, st *ruleState, after, round, last time.Time) (replayed bool) {
+	var missed missedAlert
+	if oldest := r.env.Senders.OldestLate(r.group.Tenant, after, round); oldest != 0 {
+		first := r.schedule.After(time.UnixMilli(oldest - 1).Add(r.schedule.Offset))
+		replayed = !first.After(last)
+		if replayed && !r.sourcesOf(ctx, st).repaired(round) {
+			return false
+		}
+		if replayed {
+			p := newReplayer(&Replay{Group: r.group, Index: st.index, For: time.Duration(st.For), First: first, Last: last, Compare: true}, r.env, r.host)
+			r.inBackground(ctx, st, func(ctx context.Context) { p.run(ctx) })
+			missed = p.history.missed
+		}
+	}
+
+	r.state.Lock()
+	defer r.state.Unlock()
+	f := &st.findings
+	f.Round = round
+	if missed.at.After(f.MissedAt) {
+		f.MissedAt = missed.at
+		f.Missed = shortText(fmt.Sprintf("An alert would have fired at %s, but its samples arrived late. Consider a longer query_offset for this group. The alert was %s.",
+			formatSlot(missed.at), missed.labels))
+		r.log.Warn("alerting rule has missed an alert because samples arrived late", "rule", st.Name(), "at", formatSlot(missed.at), "alert", shortText(missed.labels.String()))
+	}
+	return replayed
+}
+
+func shortText(text string) string { return human.Truncate(text, spec.MaxErrorBytes) }
