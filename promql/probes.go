@@ -97,8 +97,9 @@ type prober struct {
 	ctx        context.Context
 	resolution engine.Limit
 	steps
-	probes int
-	counts map[parser.Expr]counted
+	probes      int
+	approximate bool // Downsampled data has given a query an approximate result.
+	counts      map[parser.Expr]counted
 }
 
 // steps are the times of a query. A step of 0 means an instant query at start.
@@ -145,9 +146,7 @@ func (p *prober) query(text string, visit func(labels.Labels, []prom.FPoint)) (r
 			return res.Err
 		}
 		for _, warning := range res.Warnings {
-			if errors.Is(warning, aggregate.ErrApproximate) {
-				return errors.New("downsampled data gives only an approximate result")
-			}
+			p.approximate = p.approximate || errors.Is(warning, aggregate.ErrApproximate)
 		}
 		switch v := res.Value.(type) {
 		case prom.Vector:

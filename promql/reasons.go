@@ -2,6 +2,7 @@ package promql
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -80,10 +81,20 @@ func (p *prober) explain(at part) []reason.Reason {
 	if err == nil {
 		own, err = p.explainItself(at)
 	}
+	if err == nil && p.approximate && !followsFromLookups(own.Kind) {
+		err = errApproximate
+	}
 	if err != nil {
 		own = p.undetermined(at, err)
 	}
 	return []reason.Reason{own}
+}
+
+var errApproximate = errors.New("downsampled data gives only an approximate result")
+
+// followsFromLookups reports whether a reason is true even if the queries that led to it were approximate.
+func followsFromLookups(k reason.Kind) bool {
+	return k == reason.UnknownMetric || k == reason.Matcher || k == reason.NoSeries
 }
 
 // explainInputs explains the empty operands that could have given the part a result.
@@ -226,7 +237,8 @@ func (p *prober) explainComparison(at part, e *parser.BinaryExpr) (reason.Reason
 	closest, found := math.NaN(), false
 	_, err := p.query(at.onSteps(extreme+"_over_time", extreme+"("+of+")"), func(_ labels.Labels, points []prom.FPoint) {
 		for _, point := range points {
-			if math.IsNaN(closest) || extreme == "max" && point.F > closest || extreme == "min" && point.F < closest {
+			isCloser := extreme == "max" && point.F > closest || extreme == "min" && point.F < closest
+			if isCloser || math.IsNaN(closest) {
 				closest, found = point.F, true
 			}
 		}

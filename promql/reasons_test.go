@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 
 	"herringbone/promql/querytest"
+	"herringbone/storage/aggregate"
 	"herringbone/storage/reason"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
@@ -95,14 +96,15 @@ func TestReasons(t *testing.T) {
 		`up > scalar(typo)`:                        {"unknown_metric", "the week before it."},
 		`up{job="db"} and on (job) requests_total`: {"labels", `{job="db"} on the left and {job="cart"} on the right differ in: job.`},
 		`typo * ended`:                             {"unknown_metric", "it.", "ended", "UTC."},
-		`absent(up)`:                               {"present", "at every step."},
-		`up unless (up or typo)`:                   {"excluded", "all of them."},
-		`up > 1 unless typo`:                       {"comparison", "is 1."},
-		`up > fill_right (5) typo`:                 {"comparison", "between the sides is 4."},
-		`typo > fill (0) up`:                       {"comparison", "between the sides is 1."},
-		`info(up > 1, {version="1"})`:              {"comparison", "is 1."},
-		`histogram_quantile(0.9, up)`:              {"other", "has input, but returns nothing."},
-		`up + on () requests_total`:                {"undetermined", "must be unique on one side"},
+		`last_over_time((ended and on () vector(time()) > 3000)[1h:1m])`: {"apart", "never at the same step."},
+		`absent(up)`:                  {"present", "at every step."},
+		`up unless (up or typo)`:      {"excluded", "all of them."},
+		`up > 1 unless typo`:          {"comparison", "is 1."},
+		`up > fill_right (5) typo`:    {"comparison", "between the sides is 4."},
+		`typo > fill (0) up`:          {"comparison", "between the sides is 1."},
+		`info(up > 1, {version="1"})`: {"comparison", "is 1."},
+		`histogram_quantile(0.9, up)`: {"other", "has input, but returns nothing."},
+		`up + on () requests_total`:   {"undetermined", "must be unique on one side"},
 	} {
 		got := explainAt(t, a, expr)
 		matches := len(got) == len(want)/2
@@ -131,6 +133,16 @@ func TestFailedProbesProveNothing(t *testing.T) {
 	} {
 		if got := explainAt(t, testAPI(t, source, nil), "typo"); len(got) != 1 || got[0].Kind != reason.Undetermined {
 			t.Errorf("%s: got %+v", name, got)
+		}
+	}
+}
+
+func TestApproximateProbesProveNothing(t *testing.T) {
+	source := &querytest.Downsampled{Memory: shop(t), Share: 10, Known: []aggregate.Resolution{{Millis: querytest.Hour, SamplesDropped: true}}}
+	a := testAPI(t, source, func(o *Options) { o.Aggregates = source })
+	for expr, want := range map[string]reason.Kind{`max_over_time(up[70m]) > 1`: reason.Undetermined, `max_over_time(typo[70m]) > 1`: reason.UnknownMetric} {
+		if got := explainAt(t, a, expr); len(got) != 1 || got[0].Kind != want || want == reason.Undetermined && !strings.Contains(got[0].Text, errApproximate.Error()) {
+			t.Errorf("%s: got %+v, want %s", expr, got, want)
 		}
 	}
 }

@@ -35,10 +35,11 @@ type subexpression struct {
 
 // subexpressions lists the parts of an expression that have series, each before its operands.
 type subexpressions struct {
-	List      []subexpression `json:"subexpressions"`
-	Truncated bool            `json:"truncated"`
-	Reasons   []reason.Reason `json:"reasons,omitzero"`
-	bytes     int
+	List        []subexpression `json:"subexpressions"`
+	Truncated   bool            `json:"truncated"`
+	Reasons     []reason.Reason `json:"reasons,omitzero"`
+	Approximate bool            `json:"approximate,omitempty"` // Some counts come from downsampled data that does not fit the steps.
+	bytes       int
 }
 
 // serveSubexpressions lists the parts of an expression. Given times, it also counts their series and explains an empty result.
@@ -72,6 +73,7 @@ func (a *API) serveSubexpressions(w http.ResponseWriter, r *http.Request) {
 	p := a.newProber(ctx, times)
 	all.Reasons = append([]reason.Reason{}, p.explainAny(root)...) // Before the counts, which may use up the probes.
 	anyCounted := all.count(p, countAll)
+	all.Approximate = p.approximate
 	if refused := limits.QueryOf(ctx).Err(); refused != nil && !anyCounted {
 		a.respondSourceError(w, r, refused)
 		return

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
-import { accessible, base, visit } from './browser.js';
+import { accessible, base, fitsWidth, visit } from './browser.js';
+import { api, store } from './network.js';
 
 const group = `name: browser
 interval: 1s
@@ -46,3 +47,48 @@ visit('alerts show their state, labels and errors, and link to the query', 'aler
     await (await fetch(`${base}config/v1/rules/ui`, { method: 'DELETE' })).text();
   }
 });
+
+const replayed = `name: replayed
+interval: 10s
+rules:
+  - { alert: Backlog, expr: queue_backlog > 5, for: 5m }
+  - { alert: Typo, expr: queue_backlg > 5 }
+`;
+
+visit('History replays a rule, and says why it differs or was never active', '-/healthy', async (page) => {
+  const minutes = (series, from, to, value) => Array.from({ length: from - to + 1 }, (_, i) => [series, value, (from - i) * 60]);
+  await store([...minutes('queue_backlog{site="<b>oslo</b>"}', 40, 20, 9), ...minutes('queue_backlog{site="<b>oslo</b>"}', 19, 0, 1)]);
+  const created = await fetch(`${base}config/v1/rules/history`, { method: 'POST', body: replayed, headers: { 'Content-Type': 'application/yaml' } });
+  assert.equal(created.status, 202, await created.text());
+  try {
+    await page.goto(`${base}alerts?show=nodata`);
+    const typo = page.getByRole('region', { name: 'Typo', exact: true });
+    await typo.getByText('Did you mean queue_backlog?').waitFor();
+    await typo.getByRole('button', { name: 'History' }).click();
+    await typo.getByRole('group', { name: 'History of Typo' }).filter({ hasText: /never active in this time range.*No metric named queue_backlg/s }).waitFor();
+
+    const { groups } = await api(`${base}api/v1/rules?rule_name[]=Backlog`);
+    await store([[`RULE_RESULT{rule_id="${groups[0].rules[0].id}",rule_name="Backlog"}`, -1, 3 * 3600]]);
+    await page.goto(`${base}alerts?show=failed`);
+    const backlog = page.getByRole('region', { name: 'Backlog', exact: true });
+    await backlog.getByText('failed in the last 24 hours because of duplicate series').waitFor();
+    await backlog.getByRole('button', { name: 'History' }).click();
+    await backlog.getByRole('button', { name: '1h' }).click();
+    await backlog.getByRole('listitem').filter({ hasText: /<b>oslo<\/b>.*Replay: fired once\. Live: never active/s }).waitFor();
+    await accessible(page);
+
+    const replayWith = async (duration) => {
+      await backlog.getByLabel('For', { exact: true }).fill(duration);
+      await backlog.getByRole('button', { name: 'Replay' }).click();
+    };
+    await replayWith('soon');
+    await backlog.getByRole('alert').waitFor();
+    assert.equal(await backlog.getByRole('listitem').count(), 0);
+    await replayWith('30m');
+    await backlog.getByText(/Replay: pending once, for at most 2\dm\w* of 30m/).waitFor();
+    await page.setViewportSize({ width: 390, height: 800 });
+    await fitsWidth(page);
+  } finally {
+    await (await fetch(`${base}config/v1/rules/history`, { method: 'DELETE' })).text();
+  }
+}, { allowed: ['404', '400 (Bad Request)'] });

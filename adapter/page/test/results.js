@@ -9,11 +9,11 @@ const sql = (page, q, tab = 'table') => page.goto(`${base}sql?${new URLSearchPar
 
 visit('an empty result names the metric, the matcher or the labels that caused it', 'query', async (page) => {
   for (const [expr, reason] of [
-    ['sum(rate(http_reqests_total[5m]))', 'There is no metric named http_reqests_total. Did you mean http_requests_total?'],
-    ['room.temp', 'There is no metric named room.temp'],
-    ['http_requests_total{code="503"}', 'has code="503" in this time range. The values of code are "200", "404", "500".'],
-    ['http_requests_total / memory_used_bytes', /labels do not match.*which differ in: code, method/s],
-    ['memory_used_bytes < 0', 'memory_used_bytes < 0 has input, but returns nothing'],
+    ['sum(rate(http_reqests_total[5m]))', /No metric named http_reqests_total has samples .* Did you mean http_requests_total\?/],
+    ['room.temp', 'No metric named room.temp'],
+    ['http_requests_total{code="503"}', /has code="503" in .* Known values of code include "200", "404", "500"\./],
+    ['http_requests_total / memory_used_bytes', /labels do not match.*differ in: code, method/s],
+    ['memory_used_bytes < 0', /memory_used_bytes < 0 has input, but is never true\. The lowest value is \d/],
     ['vector(0) / 0', /Not drawn: \d+ NaN or infinite values/],
   ]) {
     await promql(page, expr);
@@ -25,7 +25,7 @@ visit('an empty result names the metric, the matcher or the labels that caused i
 visit('an empty graph names its cause although its series have ended', 'query', async (page) => {
   const end = new Date(Date.now() + 1800_000).toISOString().slice(0, 19).replace('T', ' ');
   await promql(page, 'http_requests_total / memory_used_bytes', `&g0.tab=graph&g0.range_input=2h&g0.end_input=${encodeURIComponent(end)}`);
-  await page.getByRole('region', { name: 'Query', exact: true }).filter({ hasText: /labels do not match.*which differ in: code, method/s }).waitFor();
+  await page.getByRole('region', { name: 'Query', exact: true }).filter({ hasText: /labels do not match.*differ in: code, method/s }).waitFor();
 });
 
 visit('a stack starts at zero, and its tooltip names the band', 'query', async (page) => {
@@ -102,10 +102,10 @@ visit('an empty rate blames a window that is shorter than the sample interval', 
   const samples = (series, interval, ago) => [3, 2, 1, 0].map((n) => [series, 9 - n, ago + n * interval]);
   await store([...samples('slow_total{i="a"}', 300, 120), ...samples('ended_total', 15, 1200)]);
   for (const [expr, tab, reason] of [
-    ['rate(slow_total[1m])', 'graph', /The window of 1m is too short: .* about every 5m. Try \[20m\]/],
-    ['rate(slow_total[1m])', 'table', 'The window of 1m is too short'],
-    ['ended_total', 'table', 'has no samples at the end of the time range'],
-    ['rate(ended_total[1m]) < 0', 'graph', /At the last sample of .*ended_total.*< 0 has input, but returns nothing/],
+    ['rate(slow_total[1m])', 'graph', 'rate() needs two samples, but no window of slow_total[1m] has more than one'],
+    ['rate(slow_total[1m])', 'table', /slow_total has no samples .* Its latest sample is at/],
+    ['ended_total', 'table', 'ended_total has no samples in the queried time range, but has earlier ones'],
+    ['rate(ended_total[1m]) < 0', 'graph', 'rate(ended_total[1m]) < 0 has input, but is never true'],
   ]) {
     await promql(page, expr, `&g0.tab=${tab}`);
     await page.locator('.why-empty').getByText(reason).waitFor();

@@ -1,5 +1,6 @@
 import { useState } from 'react';
-import { get, useRead } from '../api/read';
+import { type Sample, queryInstant } from '../api/prometheus';
+import { get, queryReader, useRead } from '../api/read';
 import { hasSeveralTenants, openIn, useSession } from '../api/session';
 import { count, digitsFor, short } from '../format/number';
 import { seriesName } from '../format/promql';
@@ -10,43 +11,10 @@ import { RuleFileError } from '../parts/rulefiles';
 import { Empty, Failure, Loading } from '../parts/state';
 import { Time } from '../parts/time';
 import { encode, newPanel } from '../query/state';
+import { History, ownLabels } from './history';
+import { type Alert, type Filter, type Group, type Listed, type Rule, filterNames, filters, listRules, recentFailures, urgency } from './rules';
 
-type Labels = Record<string, string>;
-
-interface Alert {
-  labels: Labels;
-  annotations: Labels;
-  state: string;
-  activeAt: string;
-  value: string;
-}
-
-interface Rule {
-  type: 'alerting' | 'recording';
-  name: string;
-  query: string;
-  state?: string;
-  duration?: number;
-  labels?: Labels;
-  alerts?: Alert[];
-  health: string;
-  lastError?: string;
-  warnings?: string[];
-  lastEvaluation: string;
-  evaluationTime: number;
-}
-
-interface Group {
-  /** Set with multi-tenancy. */
-  tenant?: string;
-  name: string;
-  file: string;
-  interval: number;
-  rules: Rule[];
-}
-
-const filters = [['alerting', 'Alerting rules'], ['firing', 'Firing'], ['pending', 'Pending'], ['failing', 'Failing'], ['recording', 'Recording rules']] as const;
-type Filter = (typeof filters)[number][0];
+const failuresOf = queryReader('recent rule failures', async (_: void, via) => (await queryInstant(recentFailures, Date.now() / 1000, via)).data.result as Sample[]);
 
 /** The number of rules that are rendered. The search finds the others. */
 const maxRules = 200;
@@ -56,17 +24,21 @@ const firstAlerts = 10;
 
 /** Alerts lists the tenant's rules with their state, the most urgent first. */
 export default function Alerts({ params }: { params: URLSearchParams }) {
-  const filter = filters.find(([name]) => name === params.get('show'))?.[0] ?? 'alerting';
+  const filter = filterNames.find((name) => name === params.get('show')) ?? 'alerting';
   const session = useSession();
   const noRules = session.ruleFiles ? 'No rules are loaded.' : 'There are no rules. Add them with rule_files or the rules API.';
   const [search, setSearch] = useState('');
   const asked = useRead(get<{ groups: Group[] }>('api/v1/rules'), { refresh: 10_000 });
-  const all = asked.data?.groups.flatMap((group) => group.rules.map((rule, index) => ({ group, rule, key: JSON.stringify([group.tenant, group.file, group.name, index]) })));
-  const shown = all?.filter(({ group, rule }) => matches(rule, filter) && searchText(group, rule).includes(search.toLowerCase())).sort((a, b) => urgency(b.rule) - urgency(a.rule));
+  // It reads a day of samples for each rule, so it runs seldom.
+  const failures = useRead(failuresOf(), { refresh: 300_000, enabled: !!asked.data?.groups.length });
+  const all = asked.data && listRules(asked.data.groups, failures.data ?? []);
+  const shown = all?.filter((l) => filters[filter].shows(l) && searchText(l).includes(search.toLowerCase())).sort((a, b) => urgency(b) - urgency(a));
   const rendered = shown?.slice(0, maxRules) ?? [];
-  const quiet = rendered.filter(({ rule }) => !needsAttention(rule));
-  const total = (name: Filter) => all?.filter(({ rule }) => matches(rule, name)).length ?? 0;
-  const options = filters.map(([name, text]) => [name, all ? `${text} (${total(name)})` : text] as const);
+  const isOpen = (l: Listed) => urgency(l) > 0 || filter === 'nodata';
+  const quiet = rendered.filter((l) => !isOpen(l));
+  const total = (name: Filter) => all?.filter(filters[name].shows).length ?? 0;
+  const isKnown = (name: Filter) => all !== undefined && (name !== 'failed' || all.length === 0 || failures.data !== undefined);
+  const options = filterNames.map((name) => [name, isKnown(name) ? `${filters[name].text} (${total(name)})` : filters[name].text] as const);
   return (
     <main className="view alerts">
       <div className="toolbar">
@@ -76,22 +48,25 @@ export default function Alerts({ params }: { params: URLSearchParams }) {
       </div>
       <RuleFileError />
       {asked.error && <Failure error={asked.error} />}
+      {failures.error && <Failure error={new Error(`Could not check for recent failures: ${failures.error.message}`)} />}
       {filter !== 'failing' && total('failing') > 0 && (
         <p className="note bad">
           <a href={address('alerts', new URLSearchParams({ show: 'failing' }))}>{count(total('failing'), 'rule')} failed in the last evaluation.</a>
         </p>
       )}
-      {!shown && !asked.error && <Loading />}
-      {shown?.length === 0 && <Empty>{all?.length ? 'No rules match.' : noRules}</Empty>}
-      {rendered.filter(({ rule }) => needsAttention(rule)).map(({ key, group, rule }) => <RuleCard key={key} group={group} rule={rule} search={search} />)}
+      {!isKnown(filter) && !asked.error && !failures.error && <Loading />}
+      {isKnown(filter) && shown?.length === 0 && <Empty>{all?.length ? 'No rules match.' : noRules}</Empty>}
+      {rendered.filter(isOpen).map((l) => <RuleCard key={keyOf(l)} listed={l} search={search} />)}
       {quiet.length > 0 && (
         <section className="panel">
           <h2>{count(quiet.length, filter === 'recording' ? 'recording rule' : 'inactive rule')}</h2>
           <div className="quiet-rules">
-            {quiet.map(({ key, group, rule }) => (
-              <details key={key}>
-                <summary>{rule.name} <span className="statistics">{group.name}{hasSeveralTenants(session) && ` · tenant ${group.tenant}`}</span></summary>
-                <RuleCard group={group} rule={rule} search={search} />
+            {quiet.map((l) => (
+              <details key={keyOf(l)}>
+                <summary>
+                  {l.rule.name} <span className="statistics">{l.group.name}{hasSeveralTenants(session) && ` · tenant ${l.group.tenant}`}{filters.nodata.shows(l) && ' · no data'}</span>
+                </summary>
+                <RuleCard listed={l} search={search} />
               </details>
             ))}
           </div>
@@ -102,16 +77,14 @@ export default function Alerts({ params }: { params: URLSearchParams }) {
   );
 }
 
-const matches = (rule: Rule, filter: Filter) => rule.type === filter || rule.state === filter || (filter === 'failing' && rule.health === 'err');
+const keyOf = ({ group, index }: Listed) => JSON.stringify([group.tenant, group.file, group.name, index]);
 
-const urgency = (rule: Rule) => (rule.health === 'err' ? 3 : ['pending', 'firing'].indexOf(rule.state ?? '') + 1);
-
-const needsAttention = (rule: Rule) => urgency(rule) > 0 || !!rule.warnings?.length;
-
-const searchText = (group: Group, rule: Rule) =>
+const searchText = ({ group, rule }: Listed) =>
   [group.tenant, group.file, group.name, rule.name, ...[rule.labels ?? {}, ...(rule.alerts ?? []).map((a) => a.labels)].map(seriesName)].join('\n').toLowerCase();
 
-function RuleCard({ group, rule, search }: { group: Group; rule: Rule; search: string }) {
+function RuleCard({ listed, search }: { listed: Listed; search: string }) {
+  const { group, rule, failure } = listed;
+  const [showsHistory, setShowsHistory] = useState(false);
   const evaluated = Date.parse(rule.lastEvaluation) / 1000;
   const state = rule.health === 'err' ? 'failing' : rule.state;
   const session = useSession();
@@ -124,7 +97,10 @@ function RuleCard({ group, rule, search }: { group: Group; rule: Rule; search: s
       <div className="toolbar">
         <h2>{title}</h2>
         {state && <span className={`alert-state ${state}`}>{state}</span>}
+        {rule.cannotFire && <span className="alert-state pending">cannot fire</span>}
+        {rule.missedAt && <span className="alert-state pending">missed an alert</span>}
         {!!rule.alerts?.length && <span className="statistics">{count(rule.alerts.length, 'alert')}</span>}
+        {rule.type === 'alerting' && <button type="button" aria-expanded={showsHistory} onClick={() => setShowsHistory(!showsHistory)}>History</button>}
       </div>
       {tenant
         ? <button type="button" className="link" title={`Switch to tenant ${tenant} and open in a graph`} onClick={() => openIn(session, tenant, 'query', graph)}>{expression}</button>
@@ -137,7 +113,10 @@ function RuleCard({ group, rule, search }: { group: Group; rule: Rule; search: s
         <Fact name="Last evaluation" value={evaluated > 0 ? `${ago(evaluated)}, took ${short(rule.evaluationTime, 'seconds', 2)}` : 'Not evaluated yet'} />
       </dl>
       {rule.lastError && <p className="note bad">{rule.lastError}</p>}
+      {failure && !rule.lastError && <p className="note warn">This rule failed in the last 24 hours because of {failure}.</p>}
       {rule.warnings?.map((warning) => <p key={warning} className="note warn">{warning}</p>)}
+      {rule.notes?.map((note) => <p key={note} className="note">{note}</p>)}
+      {showsHistory && <History {...listed} tenant={tenant} />}
       {!!rule.alerts?.length && <AlertList rule={rule} alerts={rule.alerts} search={search} />}
     </section>
   );
@@ -174,13 +153,11 @@ const isWebAddress = (text: string) => /^https?:\/\/\S+$/.test(text.trim());
 
 function AlertItem({ rule, alert }: { rule: Rule; alert: Alert }) {
   const value = Number(alert.value.replace('Inf', 'Infinity'));
-  // The card already shows the name and the rule's labels. A templated label differs from the rule's, so it stays.
-  const own = Object.entries(alert.labels).filter(([name, value]) => name !== 'alertname' && rule.labels?.[name] !== value);
   return (
     <li>
       <div className="alert-head">
         <span className={`alert-state ${alert.state}`}>{alert.state}</span>
-        {own.length > 0 && <code>{seriesName(Object.fromEntries(own))}</code>}
+        {ownLabels(alert.labels, rule.labels)}
         <span className="statistics">
           Value {short(value, '', digitsFor(value, []))} · active since <Time at={alert.activeAt} />
         </span>

@@ -81,8 +81,8 @@ export const metadata = reader('api/v1/metadata', async (_: void, via) =>
 
 export const labelNames = (match: string[] = []) => get<string[]>('api/v1/labels', { 'match[]': match });
 
-export const labelValues = (name: string, match: string[] = [], range?: { start: string; end: string }) =>
-  get<string[]>(`api/v1/label/${encodeURIComponent(escapeName(name))}/values`, { 'match[]': match, ...range });
+export const labelValues = (name: string, match: string[] = []) =>
+  get<string[]>(`api/v1/label/${encodeURIComponent(escapeName(name))}/values`, { 'match[]': match });
 
 export const metricNames = () => labelValues('__name__');
 

@@ -58,7 +58,7 @@ function Results({ results, panel, time, onSelect, onZoom }: Omit<Props, 'querie
   return (
     <>
       <Notes texts={notes} />
-      {results.map((r) => r.series.length === 0 && <EmptyResult key={r.name} name={r.name} query={r.expr} range={time.range} end={time.end} isGraph />)}
+      {results.map((r) => r.series.length === 0 && <EmptyResult key={r.name} name={r.name} query={r.expr} range={time.range} end={time.end} step={time.step} />)}
       {results.map((r, i) => histograms[i]!.length > 0 && (
         <div key={r.name}>
           {r.name && <p className="quiet">{r.name}: histogram heatmap</p>}

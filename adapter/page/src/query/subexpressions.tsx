@@ -1,24 +1,10 @@
 import { useState } from 'react';
-import { ApiError, type Via, data } from '../api/client';
-import { type Sample, queryInstant } from '../api/prometheus';
-import { queryReader, useRead } from '../api/read';
+import { useRead } from '../api/read';
+import { type Part, subexpressionsOf } from '../api/subexpressions';
 import { count } from '../format/number';
-import { seriesName } from '../format/promql';
+import { address } from '../location';
 import { Answered } from '../parts/state';
-
-interface Part {
-  expr: string;
-  depth: number;
-  query: string;
-}
-
-interface Counted extends Part {
-  series: number;
-  examples: Sample[];
-  error?: string;
-}
-
-const maxExamples = 3;
+import { encode, newPanel } from './state';
 
 interface Props {
   expr: string;
@@ -31,47 +17,33 @@ export function Subexpressions(props: Props) {
   return <div className="subexpressions">{wanted ? <Counts {...props} /> : <button type="button" onClick={() => setWanted(true)}>Count series per subexpression</button>}</div>;
 }
 
-const countsOf = queryReader('api/v1/subexpressions', async ({ query, end }: { query: string; end?: number }, via) => {
-  const at = end ?? Date.now() / 1000;
-  const { subexpressions, truncated } = await data<{ subexpressions: Part[]; truncated: boolean }>('api/v1/subexpressions', { query }, { ...via, method: 'POST' });
-  const parts: Counted[] = [];
-  for (const part of subexpressions) parts.push(await countSeries(part, at, via)); // One at a time, to limit the load.
-  return { parts, truncated };
-});
+function countOf({ series, error }: Part): string {
+  if (error) return 'Failed';
+  return series === undefined ? 'Not counted' : count(series, 'series', 'series');
+}
 
 function Counts({ expr, end }: Props) {
-  const asked = useRead(countsOf({ query: expr, end }));
+  const asked = useRead(subexpressionsOf({ query: expr, end, counts: true }));
+  const table = (p: Part) => address('query', encode({ time: { range: 3600, end }, panels: [{ ...newPanel(p.query), tab: 'table' }] }));
   return (
     <Answered asked={asked}>
-      {({ parts, truncated }) => (
+      {({ subexpressions, truncated, approximate }) => (
         <>
           <h2>Series per subexpression</h2>
           <ul className="tree" aria-label="Series per subexpression">
-            {parts.map((p, i) => (
+            {subexpressions.map((p, i) => (
               <li key={i} style={{ marginLeft: Math.min(p.depth, 8) * 14 }}>
-                <b className={p.series === 0 ? 'bad-text' : undefined}>{p.error ? 'Failed' : count(p.series, 'series', 'series')}</b> <code>{p.expr}</code>
+                <b className={p.series === 0 || p.error ? 'bad-text' : undefined}>{countOf(p)}</b> <a href={table(p)} title="Show its series"><code>{p.expr}</code></a>
                 {p.error && <div className="read">{p.error}</div>}
-                {p.examples.map((s, n) => <div key={n} className="read">{seriesName(s.metric)}</div>)}
               </li>
             ))}
           </ul>
           <p className="statistics">
-            Each part ran as a separate query at the end of the time range, and shows up to {maxExamples} of its series.{truncated && ' The expression is too long to list all parts.'}
+            Each part ran as a separate query at the end of the time range.{truncated && ' The expression is too long to list all parts.'}
+            {approximate && ' The counts are approximate, because they come from downsampled data.'}
           </p>
         </>
       )}
     </Answered>
   );
-}
-
-async function countSeries(part: Part, at: number, via: Via): Promise<Counted> {
-  const vector = async (query: string) => (await queryInstant(query, at, via, maxExamples)).data.result as Sample[];
-  try {
-    const examples = await vector(part.query);
-    const series = examples.length < maxExamples ? examples.length : Number((await vector(`count(${part.query})`))[0]?.value?.[1] ?? 0);
-    return { ...part, series, examples };
-  } catch (e) {
-    if (!(e instanceof ApiError) || e.status === 0) throw e;
-    return { ...part, series: 0, examples: [], error: e.message }; // The operands of a failed join are still of interest.
-  }
 }

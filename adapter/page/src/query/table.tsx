@@ -40,7 +40,7 @@ function Rows({ data, warnings, infos, milliseconds, expr, time }: Answer<Instan
   return (
     <>
       <Notes texts={[...warnings, ...infos]} />
-      {rows.length === 0 && <EmptyResult query={expr} range={time.range} end={time.end} />}
+      {rows.length === 0 && <EmptyResult query={expr} end={time.end} />}
       {same.length > 0 && (
         <p className="same">
           {same.map(([name, value]) => (

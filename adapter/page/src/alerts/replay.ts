@@ -1,0 +1,110 @@
+// The response of /api/v1/rules/replay.
+import { count } from '../format/number';
+import { duration } from '../format/time';
+import type { Labels } from './rules';
+
+/** Span goes from its first to its last evaluation. Times are in RFC 3339. */
+export interface Span {
+  start: string;
+  end: string;
+}
+
+export interface Episode extends Span {
+  state: string;
+  uncertain?: boolean;
+}
+
+export interface ReplayedAlert {
+  labels: Labels;
+  replay?: Episode[];
+  live?: Episode[];
+  differences?: (Span & { replay: string; live: string; message: string })[];
+  truncated?: boolean;
+}
+
+/** Replayed is the result for one rule. Durations are in seconds. */
+export interface Replayed extends Span {
+  for?: number;
+  interval: number;
+  compared?: boolean;
+  incomplete?: string;
+  totalAlerts?: number;
+  firedAlerts?: number;
+  differentAlerts?: number;
+  /** Those that differ come first. */
+  alerts?: ReplayedAlert[];
+  failures?: (Span & { class: string; message: string })[];
+  liveFailures?: (Span & { class: string })[];
+  unrecorded?: Span[];
+  skipped?: (Span & { message: string })[];
+  /** The oldest entries of these four lists are left out. */
+  truncated?: boolean;
+  reasons?: { text: string }[];
+  warnings?: string[];
+  notes?: string[];
+}
+
+export interface Progress {
+  done: number;
+  total: number;
+}
+
+interface Line {
+  progress?: Progress;
+  rule?: Replayed;
+  summary?: object;
+  error?: string;
+}
+
+/** readReplay reads the JSON lines of one rule's replay. Only the summary proves that the result is complete. */
+export async function readReplay(body: ReadableStream<BufferSource>, onProgress: (p: Progress) => void): Promise<Replayed | { error: string }> {
+  const reader = body.pipeThrough(new TextDecoderStream()).getReader();
+  let rule: Replayed | undefined;
+  let rest = '';
+  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+    const lines = (rest + chunk.value).split('\n');
+    rest = lines.pop()!;
+    for (const text of lines.filter(Boolean)) {
+      const line = JSON.parse(text) as Line;
+      if (line.progress) onProgress(line.progress);
+      rule = line.rule ?? rule;
+      if (line.error) return { error: line.error };
+      if (line.summary && rule) return rule;
+    }
+  }
+  return { error: 'The replay was interrupted before it finished.' };
+}
+
+export const secondsOf = (time: string) => Date.parse(time) / 1000;
+
+/** placeOf returns the position of a bar in percent. Each evaluation lasts until the next one. */
+export function placeOf(span: Span, whole: Span & { interval: number }): { left: number; width: number } {
+  const first = secondsOf(whole.start);
+  const length = secondsOf(whole.end) + whole.interval - first;
+  const percent = (seconds: number) => 100 * Math.min(Math.max((seconds - first) / length, 0), 1);
+  const left = percent(secondsOf(span.start));
+  return { left, width: percent(secondsOf(span.end) + whole.interval) - left };
+}
+
+/** joined merges the uncertain beginning of an episode with its rest. */
+function joined(parts: Episode[], interval: number): Episode[] {
+  const episodes: Episode[] = [];
+  for (const part of parts) {
+    const last = episodes.at(-1);
+    const continues = last?.state === part.state && secondsOf(part.start) - secondsOf(last.end) < 1.5 * interval;
+    if (continues) last.end = part.end;
+    else episodes.push({ ...part });
+  }
+  return episodes;
+}
+
+/** outcomeOf describes the episodes of an alert. needed is the rule's "for", if it applied to them. */
+export function outcomeOf(parts: Episode[] | undefined, interval: number, needed?: number): string {
+  const episodes = joined(parts ?? [], interval);
+  const times = (n: number) => ['', 'once', 'twice'][n] ?? count(n, 'time');
+  const firing = episodes.filter((e) => e.state === 'firing');
+  if (firing.length > 0) return `fired ${times(firing.length)}`;
+  if (episodes.length === 0) return 'never active';
+  const longest = Math.max(...episodes.map((e) => secondsOf(e.end) - secondsOf(e.start)));
+  return `pending ${times(episodes.length)}, for at most ${longest ? duration(longest) : '0s'}${needed ? ` of ${duration(needed)}` : ''}`;
+}
