@@ -78,16 +78,12 @@ func TestReplayExplainsMissedAlertsOnShards(t *testing.T) {
 func (m *missedAlerts) configure(nodes ...*runningNode) {
 	m.file, m.alertmanager = tempRuleFile(m.t, missedRules), startAlertmanager(m.t, 0)
 	for _, n := range nodes {
-		config, err := os.ReadFile(n.config)
-		config = fmt.Appendf(config, `
+		n.appendConfig(fmt.Sprintf(`
 global: {evaluation_interval: 1s, rule_query_offset: 1s}
 rules: {resend_delay: 1s, max_wait: 5s}
 rule_files: [%q]
 alerting: {alertmanagers: [{static_configs: [{targets: [%q]}]}]}
-`, m.file, m.alertmanager.address)
-		if err := errors.Join(err, os.WriteFile(n.config, config, 0o600)); err != nil {
-			m.t.Fatal(err)
-		}
+`, m.file, m.alertmanager.address))
 	}
 }
 

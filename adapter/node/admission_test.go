@@ -24,6 +24,7 @@ import (
 	"herringbone/adapter/config"
 	"herringbone/adapter/datadir"
 	"herringbone/internal/packagetest"
+	"herringbone/rules"
 	"herringbone/sql/worker"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
@@ -217,6 +218,10 @@ func TestEveryReadRouteEnforcesEveryLimit(t *testing.T) {
 		if route.need.Right != access.Read || route.need.Operator || slices.Contains(routesWithoutData, strings.TrimPrefix(pattern, "/api/v1/")) {
 			continue
 		}
+		if pattern == rules.ReplayPath {
+			checkReplayLimits(t, h)
+			continue
+		}
 		if len(requests[pattern]) == 0 {
 			t.Errorf("%s is in neither readRequests nor routesWithoutData", pattern)
 		}
@@ -244,6 +249,21 @@ func TestEveryReadRouteEnforcesEveryLimit(t *testing.T) {
 					}
 				}
 			}
+		}
+	}
+}
+
+// checkReplayLimits looks at the body, because a replay has begun to respond before its first query. It waits for a query slot.
+func checkReplayLimits(t *testing.T, h http.Handler) {
+	const group = "{name: g, interval: 1s, query_offset: 0s, rules: [{alert: A, expr: 'sum(last_over_time(m[1h]))'}]}"
+	target := fmt.Sprint(rules.ReplayPath, "?start=", time.Now().Unix()-2)
+	for _, tenant := range []string{"generous", "samples_per_query", "series_per_query", "memory_per_query", "time_per_query", "range_per_query"} {
+		want := "limits." + tenant
+		if tenant == "generous" {
+			want = `"fired":1,"different":0,"failed":0,"incomplete":0`
+		}
+		if w := send(h, http.MethodPost, target, tenant, []byte(group)); !strings.Contains(w.Body.String(), want) {
+			t.Errorf("a replay for %s: %d %s, want %s", tenant, w.Code, w.Body, want)
 		}
 	}
 }
