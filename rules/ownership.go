@@ -80,7 +80,7 @@ func (m *Manager) withdraw(ctx context.Context) {
 func (m *Manager) writeLastRecords(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	if err := m.env.Recorder.Flush(ctx); err != nil {
+	if err := m.env.Recorder.FlushAll(ctx); err != nil {
 		m.opts.Logger.Warn("could not record the last rule evaluations", "err", err)
 	}
 }

@@ -59,7 +59,7 @@ func TestEveryEvaluationLeavesARecord(t *testing.T) {
 		w, l := recordedWorld(t, "ab")
 		_, kill := w.run("{name: g, query_offset: 0s, align_evaluation_time_on_interval: true, rules: [{alert: A, expr: input}]}")
 		defer kill()
-		time.Sleep(30 * time.Second)
+		time.Sleep(50 * time.Second)
 		want := map[int64]float64{}
 		for _, c := range []struct {
 			query, write, record error
@@ -70,7 +70,7 @@ func TestEveryEvaluationLeavesARecord(t *testing.T) {
 		} {
 			_ = w.locked(func() { w.queryErr, w.writeErr = c.query, c.write })
 			l.change(func() { l.err = c.record })
-			want[time.Now().Add(30*time.Second).UnixMilli()] = c.value
+			want[time.Now().Add(10*time.Second).UnixMilli()] = c.value
 			time.Sleep(time.Minute)
 		}
 		l.change(func() {

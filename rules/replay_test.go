@@ -84,8 +84,8 @@ func TestReplayEqualsAlerts(t *testing.T) {
 		}
 		// From a later start, the replay does not know the earlier states.
 		for _, r := range []*runner.Replayed{whole, h.replay(time.Duration(5+rng.IntN(10))*time.Minute, group)} {
-			sameFailures := slices.EqualFunc(r.Failures, r.LiveFailures, func(a, b runner.Span) bool { return a.Start.Equal(b.Start) && a.Class == b.Class })
-			if !r.Compared || r.DifferentAlerts+len(r.Unrecorded) > 0 || r.Incomplete != "" || !sameFailures && !failsAtEnd(r) {
+			sameFailures := slices.Equal(recordedFailures(r.Failures), recordedFailures(r.LiveFailures))
+			if !r.Compared || r.DifferentAlerts+len(r.Unrecorded) > 0 || r.Incomplete != "" || !sameFailures {
 				t.Errorf("%s\nin chunks of %v: %+v", group, chunk, r)
 			}
 		}
@@ -95,9 +95,14 @@ func TestReplayEqualsAlerts(t *testing.T) {
 	}
 }
 
-// failsAtEnd reports whether the last failure is so recent that its record may not have been written.
-func failsAtEnd(r *runner.Replayed) bool {
-	return len(r.Failures) == len(r.LiveFailures)+1 && time.Since(r.Failures[len(r.Failures)-1].Start) <= runner.RecordEvery
+// recordedFailures leaves out the last minute, whose records may not have been written.
+func recordedFailures(spans []runner.Span) (failures []string) {
+	for _, s := range spans {
+		if time.Since(s.Start) > time.Minute {
+			failures = append(failures, fmt.Sprint(s.Start, s.Class))
+		}
+	}
+	return failures
 }
 
 func describeState(ls labels.Labels, at time.Time, state string) string {

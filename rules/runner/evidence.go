@@ -12,7 +12,7 @@ import (
 // ALERTS itself proves no evaluation, because the catch-up lane fills it from saved state.
 
 // recordDue is how long after its slot a record can still be on its way.
-const recordDue = time.Minute
+const recordDue = 2 * maxRecordDelay
 
 // record is what the live lane has noted for a slot.
 type record struct {

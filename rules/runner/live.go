@@ -234,7 +234,7 @@ func (r *Runner) sendEnded(ctx context.Context) {
 
 func (r *Runner) settleLive(t *task) {
 	st, saved, failed := t.state, t.rule.save(), Temporary(t.rule.err)
-	r.env.Recorder.add(r.group, st.recordKey, t.slot.Add(-r.schedule.Offset), t.outcome())
+	r.env.Recorder.add(r.group, r.schedule, st.recordKey, t.slot, t.outcome())
 	if len(saved.Warnings) > 0 && len(st.saved.Warnings) == 0 {
 		r.warn("rule evaluation has warnings", "rule", st.Name(), "warning", saved.Warnings[0])
 	}

@@ -103,8 +103,11 @@ func recordKey(g *spec.Group, d *spec.RuleDefinition, sc spec.Schedule) []byte {
 }
 
 const (
-	// RecordEvery is how long records wait, so that the groups of a tenant share a write.
+	// RecordEvery is how often Recorder.Flush is called.
 	RecordEvery = 5 * time.Second
+	// maxRecordDelay is how long a record waits to share a write, which costs as much as several simple rules. It waits
+	// less if its group's interval is shorter.
+	maxRecordDelay = 30 * time.Second
 	// maxQueuedRecords bounds the memory of a node whose writes fail. Further records are dropped.
 	maxQueuedRecords = 250_000
 )
@@ -129,6 +132,7 @@ type recordOwner struct {
 type recordQueue struct {
 	group *spec.Group // Any of the owner's.
 	batch series.Batch
+	due   time.Time
 }
 
 // NewRecorder returns a Recorder that discards all records if sink is nil.
@@ -137,31 +141,45 @@ func NewRecorder(sink series.Sink, host Host) *Recorder {
 }
 
 // add queues a record. It does not block.
-func (c *Recorder) add(g *spec.Group, key []byte, at time.Time, o outcome) {
+func (c *Recorder) add(g *spec.Group, sc spec.Schedule, key []byte, slot time.Time, o outcome) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.sink == nil || c.queued >= maxQueuedRecords {
 		return
 	}
-	owner := recordOwner{g.Tenant, g.Deletion}
-	if c.queues[owner] == nil {
-		c.queues[owner] = &recordQueue{group: g, batch: series.Batch{Origin: series.OriginSelf}}
+	owner, due := recordOwner{g.Tenant, g.Deletion}, time.Now().Add(min(sc.Interval, maxRecordDelay))
+	q := c.queues[owner]
+	if q == nil {
+		q = &recordQueue{group: g, batch: series.Batch{Origin: series.OriginSelf}, due: due}
+		c.queues[owner] = q
 	}
-	b := &c.queues[owner].batch
-	b.Entries = append(b.Entries, series.Entry{Key: key, Samples: 1})
-	b.Samples = append(b.Samples, series.Sample{T: at.UnixMilli(), V: float64(o)})
+	q.due = earlier(q.due, due)
+	q.batch.Entries = append(q.batch.Entries, series.Entry{Key: key, Samples: 1})
+	q.batch.Samples = append(q.batch.Samples, series.Sample{T: slot.Add(-sc.Offset).UnixMilli(), V: float64(o)})
 	c.queued++
 }
 
-// Flush writes the queued records. Those that fail with a temporary error stay queued.
-func (c *Recorder) Flush(ctx context.Context) (failure error) {
+// Flush writes the records that are due. Those that fail with a temporary error stay queued.
+func (c *Recorder) Flush(ctx context.Context) error { return c.flush(ctx, time.Now()) }
+
+// FlushAll is like Flush, for all records.
+func (c *Recorder) FlushAll(ctx context.Context) error {
+	return c.flush(ctx, time.Now().Add(maxRecordDelay))
+}
+
+func (c *Recorder) flush(ctx context.Context, dueBy time.Time) (failure error) {
 	if err := c.writing.Acquire(ctx, 1); err != nil {
 		return err
 	}
 	defer c.writing.Release(1)
 	c.mu.Lock()
-	taken := c.queues
-	c.queues = map[recordOwner]*recordQueue{}
+	taken := map[recordOwner]*recordQueue{}
+	for owner, q := range c.queues {
+		if !q.due.After(dueBy) {
+			taken[owner] = q
+			delete(c.queues, owner)
+		}
+	}
 	c.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, WriteTimeout)
 	defer cancel()
