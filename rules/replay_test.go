@@ -367,6 +367,9 @@ rules:
 - {alert: Recorded, expr: 'site:backlog > 0', for: 2m}
 - {alert: TooShort, expr: backlog > 0, for: 20m}
 - {alert: OnTime, expr: 'backlog{site="rome"} > 0', for: 2m}
+- {alert: Delayed, expr: lasting > 0, for: 7m}
+- {alert: DelayedLonger, expr: lasting > 0, for: 12m}
+- {alert: CutShort, expr: ending > 0, for: 18m}
 - {alert: Silent, expr: 'absent(backlog{site="oslo"})'}
 `
 	synctest.Test(t, func(t *testing.T) {
@@ -381,9 +384,12 @@ rules:
 		h.add(late)
 		h.manager.Observe("t", late)
 		h.add(h.scrapes(`backlog{site="oslo"}`, 15*time.Minute, time.Hour, incident))
-		h.sleepUntil(30 * time.Minute)
+		// Live, these are pending from minute 16, and the first round of checks comes before minute 26.
+		h.add(h.scrapes(`lasting{site="oslo"}`, 5*time.Minute, time.Hour, during(7*time.Minute, time.Hour)))
+		h.add(h.scrapes(`ending{site="oslo"}`, 5*time.Minute, time.Hour, during(7*time.Minute, 28*time.Minute)))
+		h.sleepUntil(45 * time.Minute)
 		for name, r := range h.listRules() {
-			missed := name == "Direct" || name == "Recorded"
+			missed := name == "Direct" || name == "Recorded" || name == "CutShort"
 			if strings.Contains(fmt.Sprint(r.Warnings), `site="oslo"`) != missed || len(r.Warnings) > 0 != missed || r.MissedAt.IsZero() == missed {
 				t.Errorf("%+v", r)
 			}

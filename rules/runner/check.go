@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"runtime/debug"
@@ -33,9 +34,10 @@ type Findings struct {
 	Notes      []string  `json:"notes,omitempty"` // The selectors without data.
 	CannotFire []string  `json:"cannotFire,omitempty"`
 
-	Round    time.Time `json:"round"` // The last repair round whose late samples have been checked.
-	Missed   string    `json:"missed,omitempty"`
-	MissedAt time.Time `json:"missedAt,omitzero"`
+	Round     time.Time `json:"round"`              // The last repair round whose late samples have been checked.
+	Undecided time.Time `json:"undecided,omitzero"` // The next round replays at least from this slot.
+	Missed    string    `json:"missed,omitempty"`
+	MissedAt  time.Time `json:"missedAt,omitzero"`
 }
 
 // Warnings returns the findings that need a person.
@@ -98,7 +100,7 @@ func (r *Runner) check(ctx context.Context) {
 			r.inBackground(ctx, st, func(ctx context.Context) { r.checkData(ctx, st, last) })
 			changed = true
 		}
-		if !f.Round.Equal(round) && r.checkMissed(ctx, st, f.Round, round, last) {
+		if !f.Round.Equal(round) && r.checkMissed(ctx, st, f, round, last) {
 			changed = true
 		}
 	}
@@ -179,26 +181,32 @@ func mayBeWritten(selector []*labels.Matcher, writers map[string][]input) bool {
 	return false
 }
 
-// checkMissed replays the slots that can read the late samples of the rounds in (after, round]. It reports whether it has.
-func (r *Runner) checkMissed(ctx context.Context, st *ruleState, after, round, last time.Time) (replayed bool) {
+// checkMissed replays the slots that can read the late samples of the rounds up to the given one. It reports whether it has.
+func (r *Runner) checkMissed(ctx context.Context, st *ruleState, before Findings, round, last time.Time) (replayed bool) {
+	first := before.Undecided
+	if oldest := r.env.Senders.OldestLate(r.group.Tenant, before.Round, round); oldest != 0 {
+		slot := r.schedule.After(time.UnixMilli(oldest - 1).Add(r.schedule.Offset))
+		first = earlier(cmp.Or(first, slot), slot)
+	}
 	var missed missedAlert
-	if oldest := r.env.Senders.OldestLate(r.group.Tenant, after, round); oldest != 0 {
-		first := r.schedule.After(time.UnixMilli(oldest - 1).Add(r.schedule.Offset))
-		replayed = !first.After(last)
-		if replayed && !r.sourcesOf(ctx, st).repaired(round) {
+	var undecided time.Time
+	replayed = !first.IsZero() && !first.After(last)
+	if replayed {
+		if !r.sourcesOf(ctx, st).repaired(round) {
 			return false
 		}
-		if replayed {
-			p := newReplayer(&Replay{Group: r.group, Index: st.index, For: time.Duration(st.For), First: first, Last: last, Compare: true}, r.env, r.host)
-			r.inBackground(ctx, st, func(ctx context.Context) { p.run(ctx) })
-			missed = p.history.missed
-		}
+		p := newReplayer(&Replay{Group: r.group, Index: st.index, For: time.Duration(st.For), First: first, Last: last, Compare: true}, r.env, r.host)
+		r.inBackground(ctx, st, func(ctx context.Context) { p.run(ctx) })
+		missed, undecided = p.history.missed, p.history.undecided
 	}
 
 	r.state.Lock()
 	defer r.state.Unlock()
+	if ctx.Err() != nil { // The group's next runner repeats the check.
+		return false
+	}
 	f := &st.findings
-	f.Round = round
+	f.Round, f.Undecided = round, undecided
 	if missed.at.After(f.MissedAt) {
 		f.MissedAt = missed.at
 		f.Missed = shortText(fmt.Sprintf("An alert would have fired at %s, but its samples arrived late. Consider a longer query_offset for this group. The alert was %s.",

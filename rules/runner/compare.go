@@ -71,6 +71,7 @@ type comparison struct {
 	bytes      int64
 	everActive bool
 	missed     missedAlert // The latest.
+	undecided  time.Time   // From this slot, a later replay has to tell whether an alert is missed. See postponeUndecided.
 
 	since       time.Time // The first slot that was evaluated.
 	restCertain bool      // The alerts without an episode are certain to be inactive.
@@ -108,11 +109,24 @@ func (c *comparison) begin(t *track) {
 
 // end ends the episode of a track. The caller removes it from c.open.
 func (c *comparison) end(t *track) {
-	onlyInReplay := !t.firedAt.IsZero() && !t.firedLive
-	if onlyInReplay && t.divergence.cause == CauseChanged && t.firedAt.After(c.missed.at) {
+	if t.mayBeMissed() && !t.firedAt.Before(c.first) && t.firedAt.After(c.missed.at) {
 		c.missed = missedAlert{t.Labels, t.firedAt}
 	}
 	t.episode, t.replay, t.live = episode{}, promrules.StateInactive, promrules.StateInactive
+}
+
+func (t *track) mayBeMissed() bool {
+	return t.divergence != nil && t.divergence.cause == CauseChanged && !t.firedLive
+}
+
+// postponeUndecided is called after the last slot. An alert that is still pending on either side may yet fire there.
+func (c *comparison) postponeUndecided() {
+	for _, t := range c.open {
+		if t.mayBeMissed() && (t.live == promrules.StatePending || t.replay == promrules.StatePending) {
+			from := cmp.Or(t.firedAt, c.out.End)
+			c.undecided, t.firedAt = earlier(cmp.Or(c.undecided, from), from), time.Time{}
+		}
+	}
 }
 
 // forget ends all episodes, because the replay starts again without alerts.
@@ -267,11 +281,11 @@ func (c *comparison) compare(t *track, slot time.Time, replayed outcome) {
 	if t.divergence == nil {
 		t.divergence = new(c.records.explain(slot, t.began.Add(-c.interval), replayed))
 	}
-	if slot.Before(c.first) {
-		return
-	}
 	if t.replay == promrules.StateFiring {
 		t.firedAt = cmp.Or(t.firedAt, slot)
+	}
+	if slot.Before(c.first) {
+		return
 	}
 	if !t.listed {
 		d := Difference{Start: slot, Replay: t.replay.String(), Live: t.live.String(), Cause: t.divergence.cause, Message: t.divergence.String()}
@@ -308,6 +322,7 @@ func (t *track) rank() int {
 
 // result ends the comparison, and lists at most maxAlerts alerts.
 func (c *comparison) result(maxAlerts int) *Replayed {
+	c.postponeUndecided()
 	c.forget()
 	tracks := slices.DeleteFunc(slices.Collect(maps.Values(c.tracks)), func(t *track) bool { return t.entries == 0 })
 	slices.SortFunc(tracks, func(a, b *track) int { return cmp.Or(a.rank()-b.rank(), labels.Compare(a.Labels, b.Labels)) })
