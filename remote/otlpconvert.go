@@ -133,7 +133,8 @@ func (c *otlpConversion) convert(ctx context.Context, md pmetric.Metrics, plain 
 		rm.MoveTo(resource) // The previous one can now be garbage collected.
 		c.plain, plain[i] = plain[i], nil
 		first := c.end
-		if c.end = ends[i]; c.end == first {
+		c.end = ends[i]
+		if c.end == first {
 			continue
 		}
 		err := c.addResource(ctx, resource)

@@ -190,7 +190,8 @@ func (c *otlpConversion) contestedMetrics(md pmetric.Metrics, plain []plainQueue
 	names, versions, isContested := map[ofResource]string{}, map[ofScope]string{}, map[ofResource]bool{}
 	var candidates []scopedMetric
 	for m := range scopedMetrics(md, plain) {
-		if m.name = c.scopedName(m.Metric); !shared[m.name.name] {
+		m.name = c.scopedName(m.Metric)
+		if !shared[m.name.name] {
 			continue
 		}
 		if err := c.decoder.charge(2 * scopedMetricBytes); err != nil {

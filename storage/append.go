@@ -417,7 +417,8 @@ func (w *appender) keepAll(b *series.Batch) {
 	for i := range b.Entries {
 		e := &b.Entries[i]
 		if e.CheckedPoint != point {
-			if point, to = e.CheckedPoint, plainSeries; point != 0 {
+			point, to = e.CheckedPoint, plainSeries
+			if point != 0 {
 				to = w.placePoint(b.Entries[i:], w.known[i:], samples, histograms)
 			}
 		}

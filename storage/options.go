@@ -86,7 +86,7 @@ type Options struct {
 	// Shard is the number of the shard of a cluster whose log this is, or NoShard: then no other
 	// node has it.
 	Shard int
-	// QueryMemory bounds the reads that this node serves for other nodes, and those of writes. If it is nil, they are unlimited. Tune does not replace it.
+	// QueryMemory bounds the reads that this node makes for other nodes and for writes. If it is nil, they are unlimited. Tune does not replace it.
 	QueryMemory *budget.Budget
 	// Now is the clock; nil is time.Now.
 	Now func() time.Time

@@ -76,7 +76,8 @@ func whyNothingPasses(r *relabel.Config, needsName bool) string {
 func whyNoValuesPass(r *relabel.Config, needsName bool) string {
 	values := make([]string, len(r.SourceLabels))
 	for i, name := range r.SourceLabels {
-		if values[i] = ".*"; needsName && name == labels.MetricName {
+		values[i] = ".*"
+		if needsName && name == labels.MetricName {
 			values[i] = ".+"
 		}
 	}

@@ -27,7 +27,7 @@ func singleNodes(t *testing.T, database string) func(name string) *runningNode {
 	}
 }
 
-// warnings are those of an answer of Prometheus' API.
+// warnings returns the warnings in a response of the Prometheus API.
 func (n *runningNode) warnings(call string) string {
 	n.t.Helper()
 	text, err := n.get("/api/v1/" + call)

@@ -47,8 +47,8 @@ func (n *node) checkHost(location server.Location, next http.Handler) http.Handl
 func mayBeRebound(req *http.Request, own []string) bool {
 	name := hostName(req.Host)
 	_, err := netip.ParseAddr(name)
-	// Browsers resolve all names below localhost to loopback themselves.
-	isOwn := name == "" || err == nil || slices.Contains(own, name) || strings.HasSuffix(name, ".localhost")
+	needsNoDNS := name == "" || err == nil || strings.HasSuffix(name, ".localhost") // Browsers resolve such names to loopback themselves.
+	isOwn := needsNoDNS || slices.Contains(own, name)
 	// Browsers send Origin with every POST, so writers behind a proxy need no setting.
 	notFromBrowser := req.Method == http.MethodPost && req.Header.Get("Origin") == ""
 	return !isOwn && !notFromBrowser && !slices.Contains(healthPaths, canonicalPath(req.URL.Path))

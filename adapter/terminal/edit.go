@@ -70,7 +70,8 @@ func (s *session) dialogue(ctx context.Context) error {
 func (s *session) editorOutput() (_ io.Writer, canEdit bool) {
 	out := s.opts.Out
 	if s.opts.In == os.Stdin && !IsTerminal(out) {
-		if out = s.opts.Err; !IsTerminal(out) {
+		out = s.opts.Err
+		if !IsTerminal(out) {
 			return out, false
 		}
 	}

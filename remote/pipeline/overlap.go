@@ -68,7 +68,7 @@ type overlapCheck struct {
 
 	covered   marks // By index in w.batch, as are the next three.
 	undecided marks // See cover and mayBeCovered.
-	distant   marks // Those of undecided without a stored sample within OverlapMargin.
+	distant   marks // The undecided samples without a stored sample within OverlapMargin.
 	merged    marks // See markMerged.
 	replacing marks // By index in Write.Batch, because later stages filter w.batch.
 }
@@ -101,7 +101,13 @@ func (m *marks) count() (n int) {
 }
 
 func (m *marks) has(it item) bool {
-	return !m.isEmpty() && (it.kind == kindSample && m.samples[it.index] || it.kind == kindHistogram && m.histograms[it.index])
+	switch {
+	case m.isEmpty(), it.kind == kindExemplar:
+		return false
+	case it.kind == kindSample:
+		return m.samples[it.index]
+	}
+	return m.histograms[it.index]
 }
 
 // checkOverlap implements Write.Overlap. It must follow every stage that changes labels. The result marks the samples of
@@ -247,7 +253,10 @@ func groupSeries(b *series.Batch) (all []*importedSeries, times series.TimeRange
 }
 
 func continuesSeries(entries []series.Entry, i int) bool {
-	return i > 0 && !isList(&entries[i]) && !isList(&entries[i-1]) && bytes.Equal(entries[i].Key, entries[i-1].Key)
+	if i == 0 || isList(&entries[i]) || isList(&entries[i-1]) {
+		return false
+	}
+	return bytes.Equal(entries[i].Key, entries[i-1].Key)
 }
 
 func isList(e *series.Entry) bool { return e.Samples > 1 || e.Histograms > 1 }
@@ -289,7 +298,8 @@ func (s *importedSeries) count() (n int64) {
 
 // compare applies the rules to one series, given its stored samples around the batch. A second call changes nothing.
 func (c *overlapCheck) compare(s *importedSeries, stored *series.Samples) error {
-	if c.w.Overlap.keepsReplicasApart() && s.isSparse && hasContext(stored, s.times.MinT) && hasContext(stored, s.times.MaxT) {
+	needsContext := c.w.Overlap.keepsReplicasApart() && s.isSparse
+	if needsContext && hasContext(stored, s.times.MinT) && hasContext(stored, s.times.MaxT) {
 		s.isSparse = false
 		if err := c.markUndecided(s, stored); err != nil {
 			return err

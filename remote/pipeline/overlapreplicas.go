@@ -117,8 +117,8 @@ func (c *overlapCheck) removeMarked() error {
 				cause, time.UnixMilli(it.t).UTC().Format(time.RFC3339), remedy, Describe(e.Key))
 		})
 	}
-	// A batch of blocks is from one server. If most of its overlap proves that to be another replica, so is the rest, such as
-	// that of short-lived series. But a sample far from all stored ones may have been pushed to this replica alone.
+	// A batch of blocks is from one server. If most of its overlap proves that to be another replica, so is the rest, including
+	// short-lived series. But a sample far from all stored ones may have been pushed to this replica alone.
 	isOtherReplica := c.covered.count() >= c.undecided.count()
 	return w.filter(nil, func(e *series.Entry, it item) fate {
 		isDuplicate := c.covered.has(it) || isOtherReplica && !c.distant.has(it)

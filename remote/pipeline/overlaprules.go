@@ -104,8 +104,8 @@ func (m meeting) overlaps() bool {
 type votes struct {
 	oneSource int // It equals the shortest interval that either side has nearby, so both sides are on one grid.
 	replicas  int // Otherwise, it is less than three quarters of the usual interval nearby.
-	regular   int // Those of replicas for which the usual interval is also the shortest, as it is for scrapes.
-	offCentre int // Those of regular that are too near for one source whose samples go to each side in turn.
+	regular   int // The votes for replicas where the usual interval is also the shortest, as it is for scrapes.
+	offCentre int // The regular votes that are too near for one source whose samples go to each side in turn.
 }
 
 // suggestReplicas needs no majority: if one replica has few samples, each gets a vote for replicas from one of its neighbours, and
@@ -220,7 +220,9 @@ func mayBeCovered(stored []int64, t int64) bool {
 	}
 	around := stored[at] - stored[at-1]
 	resembles := func(interval int64) bool { return 2*max(around, interval) < 3*min(around, interval) }
-	return at > 1 && resembles(stored[at-1]-stored[at-2]) || at+1 < len(stored) && resembles(stored[at+1]-stored[at])
+	resemblesPrevious := at > 1 && resembles(stored[at-1]-stored[at-2])
+	resemblesNext := at+1 < len(stored) && resembles(stored[at+1]-stored[at])
+	return resemblesPrevious || resemblesNext
 }
 
 // unrounded returns the value to store for an imported sample of a counter. stored has no staleness markers.

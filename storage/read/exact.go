@@ -139,7 +139,8 @@ func holdsAggregate(scan *block.AggregateScan, ref block.Ref, mask manifest.Mask
 	err = scan.Read(ref, func(a *aggregate.Buckets) {
 		for i := range a.Len() {
 			first, last := a.Times(i)
-			found = found || first <= q.MaxT && last >= q.MinT && !mask.Meets(first, last)
+			isInRange := first <= q.MaxT && last >= q.MinT
+			found = found || isInRange && !mask.Meets(first, last)
 		}
 	})
 	return found, err

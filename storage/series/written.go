@@ -97,7 +97,7 @@ type Written struct {
 	// SecondWriters has the HashPoint of each entry that was rejected with ReasonMultipleWriters. Its key is not enough, because
 	// the batch can have the same series from the accepted process too.
 	SecondWriters []uint64 `json:",omitempty"`
-	// EarlyPoints are those of SecondWriters that precede what their process may write to the plain series.
+	// EarlyPoints lists the SecondWriters that precede what their process may write to the plain series.
 	EarlyPoints []uint64 `json:",omitempty"`
 	// FailedKeys has the HashKey of each entry that is not known to be stored. It is set only along with an error.
 	FailedKeys []uint64 `json:",omitempty"`
