@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -17,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"herringbone/remote"
+	"herringbone/storage/series"
 )
 
 // seriesAtOnce is how many series are handed to a worker at a time.
@@ -63,7 +65,7 @@ func (w *Writer) Rejections() []string {
 	return slices.Clone(w.rejections)
 }
 
-// maxRejections limits the number of errors that Rejections returns.
+// maxRejections limits the number of errors that Rejections returns, apart from the first for each reason.
 const maxRejections = 10
 
 // Write writes a set, each series with the labels that rename makes of its own. When it returns nil, all
@@ -206,7 +208,11 @@ func (w *Writer) post(ctx context.Context, m *message, kinds ...string) (int64, 
 func (w *Writer) recordRejection(text string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.rejections) < maxRejections {
+	isNewReason := func(reason series.Reason) bool {
+		names := func(text string) bool { return strings.Contains(text, " "+string(reason)+" (for example ") }
+		return names(text) && !slices.ContainsFunc(w.rejections, names)
+	}
+	if len(w.rejections) < maxRejections || slices.ContainsFunc(series.Reasons, isNewReason) {
 		w.rejections = append(w.rejections, text)
 	}
 }
