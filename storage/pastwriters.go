@@ -150,7 +150,9 @@ func (s *Store) readPastWriters(ctx context.Context, t series.Tenant, b *series.
 	q.Matchers = selector.Matchers() // They also match the diverted series, which only have one more label.
 	if err := s.readHistories(ctx, t, q, past.series); err != nil {
 		s.metrics.writerReadFailures.Inc()
-		s.log.Debug("could not read which processes have written OTLP series without an ID", "tenant", t, "err", err)
+		s.writerReadWarning.Do(func() {
+			s.log.Warn("could not read the stored samples of OTLP senders without an ID; if replicas share a series, one of their totals may count as an increase", "tenant", t, "err", err)
+		})
 	}
 	return past
 }

@@ -1,15 +1,20 @@
 package storage
 
 import (
+	"context"
 	"fmt"
+	"log/slog"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/prometheus/prometheus/model/histogram"
 
+	"herringbone/storage/bucket"
 	"herringbone/storage/series"
+	"herringbone/storage/series/seriestest"
 )
 
 // addChecked adds a checked data point with one float in each of the metrics.
@@ -180,6 +185,28 @@ func TestPastWritersAreReadOnce(t *testing.T) {
 	}
 	if failures := testutil.ToFloat64(r.store.metrics.writerReadFailures); failures != 1 {
 		t.Errorf("%v reads failed, want 1", failures)
+	}
+}
+
+// hangingBucket opens nothing until its caller gives up.
+type hangingBucket struct{ bucket.Bucket }
+
+func (hangingBucket) Open(ctx context.Context, _ string) (bucket.Object, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+func TestWriteOutlastsHangingReadOfPastWriters(t *testing.T) {
+	t.Parallel()
+	r, now := newRig(t, nil), time.Now().UnixMilli()
+	r.append(addChecked(&series.Batch{}, now-60_000, now-50_000, "m"))
+	r.flush()
+	r.close()
+	var log seriestest.Log
+	r.wrap, r.log = func(b bucket.Bucket) bucket.Bucket { return hangingBucket{b} }, slog.New(slog.NewTextHandler(&log, nil))
+	r.open()
+	if w := r.append(addChecked(&series.Batch{}, now-60_000, now, "m")); !w.StoredAny() || !strings.Contains(log.String(), "level=WARN msg=\"could not read") {
+		t.Errorf("%+v, with the log %s", w, log.String())
 	}
 }
 

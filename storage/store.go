@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
 
 	"herringbone/internal/fsys"
 	"herringbone/storage/block"
@@ -77,6 +78,8 @@ type Store struct {
 	freed   freedDeletes
 	gaps    indexGaps
 
+	writerReadWarning rate.Sometimes
+
 	setAside chan struct{} // See SetAside. Holds one.
 	moved    atomic.Bool   // See announceSetAside.
 
@@ -109,6 +112,8 @@ func Open(_ context.Context, fs fsys.FS, b bucket.Bucket, c Catalog, o Options, 
 		appenders: newAppenderPool(), woken: make(chan struct{}, 1), changed: make(chan struct{}), flushing: make(flushLock, 1),
 		freed:    freedDeletes{lock: make(flushLock, 1)},
 		setAside: make(chan struct{}, 1),
+
+		writerReadWarning: rate.Sometimes{Interval: 10 * time.Minute},
 	}
 	s.files.OnCorrupt = s.corruptionReporter()
 	s.shards = &shardrpc.Client{Shards: o.Others, Catalog: c}
