@@ -61,7 +61,7 @@ func (s *Store) append(ctx context.Context, t series.Tenant, b *series.Batch) (s
 		if err == nil {
 			written, err = s.appendPart(ctx, t, part)
 		}
-		if err != nil && !errors.Is(err, head.ErrFull) {
+		if isPartial := errors.Is(err, head.ErrFull) || errors.Is(err, errUnplaced); err != nil && !isPartial {
 			written, failed = series.Written{}, err
 		}
 		all.AddOutcome(part, &written, err)
@@ -82,7 +82,8 @@ const maxWriteAttempts = 100
 // appendPart writes a batch until it is on most nodes and seen as the latest one.
 func (s *Store) appendPart(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
 	var first series.Written
-	var unknown int
+	var unplaced []uint64
+	var leftOut error // Why the first attempt has left samples for a retry.
 	var layer uint16
 	var generation uint64 // Of the last try.
 	past := s.readPastWriters(ctx, t, b)
@@ -93,7 +94,7 @@ func (s *Store) appendPart(ctx context.Context, t series.Tenant, b *series.Batch
 			return series.Written{}, err
 		}
 		if n == 1 {
-			b = withoutSecondWriters(b, first.SecondWriters)
+			b = withoutSecondWriters(b, slices.Concat(first.SecondWriters, unplaced))
 		}
 		if layer > head.MaxLayer { // A later generation is above all layers.
 			if err := s.Follow(generation + 1); err != nil {
@@ -104,10 +105,13 @@ func (s *Store) appendPart(ctx context.Context, t series.Tenant, b *series.Batch
 		written, at, err := s.write(ctx, t, b, layer, past)
 		generation = at.generation
 		if n == 0 {
-			first, unknown = written, at.unknown
+			first, unplaced, leftOut = written, at.unplaced, s.seriesMemoryError(at.unknown)
+			if len(unplaced) > 0 {
+				leftOut = cmp.Or(leftOut, fmt.Errorf("%w: %s", errUnplaced, past.err.Error())) // Its class must not be the client's.
+			}
 		}
 		if err != nil || at.number == 0 {
-			return first, cmp.Or(err, s.seriesMemoryError(unknown))
+			return first, cmp.Or(err, leftOut)
 		}
 		if layer = at.next; layer > 0 { // No need to wait: it is not seen.
 			continue
@@ -124,7 +128,7 @@ func (s *Store) appendPart(ctx context.Context, t series.Tenant, b *series.Batch
 			continue
 		}
 		if len(placed.Rewrites) == 0 {
-			return first, s.seriesMemoryError(unknown)
+			return first, leftOut
 		}
 		layer = placed.Rewrites[0].Layer
 	}
@@ -134,9 +138,10 @@ func (s *Store) appendPart(ctx context.Context, t series.Tenant, b *series.Batch
 // logged is where a batch stands in the log, and what became of it there.
 type logged struct {
 	generation uint64
-	number     uint64 // See head.FrameHeader; 0 if nothing was logged.
-	next       uint16 // See head.Chunks.MergeFloats.
-	unknown    int    // Samples that were left out: see Store.seriesMemoryError.
+	number     uint64   // See head.FrameHeader; 0 if nothing was logged.
+	next       uint16   // See head.Chunks.MergeFloats.
+	unknown    int      // Samples that were left out: see Store.seriesMemoryError.
+	unplaced   []uint64 // The series.HashPoint of each entry that was left out with errUnplaced.
 }
 
 // write puts a batch into this node's log and memory, in a layer: see head.Chunks.MergeFloats.
@@ -168,7 +173,7 @@ func (s *Store) write(ctx context.Context, t series.Tenant, b *series.Batch, lay
 	w.remember()
 	s.written.Add(t, &w.times) // Now that it is seen, answers without it are old.
 	s.grown(g)
-	return w.written, logged{generation: g.seq, number: w.number, next: w.next, unknown: w.unknown}, nil
+	return w.written, logged{generation: g.seq, number: w.number, next: w.next, unknown: w.unknown, unplaced: w.unplaced}, nil
 }
 
 // begin returns the active generation, counted as having one more writer. It
@@ -287,6 +292,7 @@ type appender struct {
 	definitions *head.Definitions
 	writers     head.WriterRecorder
 	past        pastWriters
+	unplaced    []uint64
 
 	known         []*head.Series // One an entry; nil: its key is wrong, or there is no memory for it.
 	wrong         []error        // One a nil of known.
@@ -407,7 +413,7 @@ func (w *appender) define() error {
 
 func (w *appender) keepAll(b *series.Batch) {
 	samples, histograms, exemplars := b.Samples, b.Histograms, b.Exemplars
-	w.written, w.unknown = series.Written{}, 0
+	w.written, w.unknown, w.unplaced = series.Written{}, 0, nil
 	w.floats = slices.Grow(w.floats, len(samples)) // Growing by append would allocate five times as much for a large batch.
 	if w.layer > 0 {
 		w.findLast(b)

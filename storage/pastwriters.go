@@ -18,7 +18,8 @@ import (
 // This file reads from stored samples which processes have written a series. Memory does not know that for a backlog, nor
 // for a series that this node may not have followed: after a restart, an idle period, a disconnection or a change of shards.
 //
-// A write does not fail with the read, because it must outlast an outage of the catalog or the bucket. Memory then decides alone.
+// Current points must outlast an outage of the catalog or the bucket, so memory alone decides about them if the read fails.
+// A backlog has to be sent again, because memory knows nothing of its time.
 
 const (
 	// writerWindow is how far the read reaches around a point, in milliseconds. A process that keeps exporting has a sample
@@ -32,7 +33,13 @@ const (
 type pastWriters struct {
 	epoch  uint64 // See head.WriterRecorder.Confirm.
 	series map[series.Identity]*writerHistory
+	// isSkipped: no file is recent enough for the processes of this batch. One may matter to an older process, so nothing is confirmed.
+	isSkipped bool
+	err       error // Of the read. series is then incomplete.
 }
+
+// errUnplaced fails the points that need a read which has failed. The rest of their batch is stored.
+var errUnplaced = series.Errorf(series.ErrOverload, "late points of an OTLP sender without an ID cannot be compared with the stored samples")
 
 // of returns nil if the series has no history yet.
 func (p *pastWriters) of(s *head.Series) *writerHistory { return p.series[s.Identity()] }
@@ -133,22 +140,22 @@ func (s *Store) readPastWriters(ctx context.Context, t series.Tenant, b *series.
 	if !slices.ContainsFunc(b.Entries, func(e series.Entry) bool { return e.CheckedPoint != 0 }) {
 		return pastWriters{}
 	}
+	ctx, cancel := context.WithTimeout(ctx, writerReadTimeout)
+	defer cancel()
+	// A replica that lags could miss a takeover that another has acknowledged, and let the older process return.
+	err := s.opts.Peers.Current(ctx)
 	s.observeIndexGaps()
 	past := pastWriters{epoch: s.gaps.epoch()}
-	keys, q, hasBacklog := undecidedSeries(s.known.Tenant(t), b, past.epoch)
-	// The samples in memory are recorded already. So a process that has started since the last flush costs no read.
-	if len(keys) == 0 || !hasBacklog && !s.hasFilesIn(t, q.MinT, q.MaxT) {
-		return past
+	undecided := undecidedSeries(s.known.Tenant(t), b, past.epoch)
+	switch {
+	case err != nil, len(undecided.keys) == 0:
+	case !undecided.hasBacklog && !s.hasFilesSince(t, undecided.oldestStart): // The samples in memory are recorded already.
+		past.isSkipped = true
+	default:
+		past.series, err = s.readUndecided(ctx, t, &undecided)
 	}
-	var selector series.Selector
-	var identifier series.Identifier
-	past.series = make(map[series.Identity]*writerHistory, len(keys))
-	for _, key := range keys {
-		selector.Add(key)
-		past.series[identifier.Identify(key).Identity] = &writerHistory{}
-	}
-	q.Matchers = selector.Matchers() // They also match the diverted series, which only have one more label.
-	if err := s.readHistories(ctx, t, q, past.series); err != nil {
+	if err != nil {
+		past.err = err
 		s.metrics.writerReadFailures.Inc()
 		s.writerReadWarning.Do(func() {
 			s.log.Warn("could not read the stored samples of OTLP senders without an ID; if replicas share a series, one of their totals may count as an increase", "tenant", t, "err", err)
@@ -157,9 +164,16 @@ func (s *Store) readPastWriters(ctx context.Context, t series.Tenant, b *series.
 	return past
 }
 
-// undecidedSeries returns the keys of the checked entries that memory cannot place, and a query for the times that matter to them.
-func undecidedSeries(known *head.Index, b *series.Batch, epoch uint64) (keys [][]byte, q series.Query, hasBacklog bool) {
-	q = series.Query{MinT: math.MaxInt64, MaxT: math.MinInt64, Unsorted: true, AnyOrder: true}
+// undecided describes the checked entries of a batch that memory cannot place.
+type undecided struct {
+	keys        [][]byte
+	times       series.TimeRange // That matter to them.
+	oldestStart int64
+	hasBacklog  bool
+}
+
+func undecidedSeries(known *head.Index, b *series.Batch, epoch uint64) undecided {
+	u := undecided{times: series.TimeRange{MinT: math.MaxInt64, MaxT: math.MinInt64}, oldestStart: math.MaxInt64}
 	samples, histograms := b.Samples, b.Histograms
 	for i := range b.Entries {
 		e := &b.Entries[i]
@@ -170,26 +184,41 @@ func undecidedSeries(known *head.Index, b *series.Batch, epoch uint64) (keys [][
 		}
 		s := known.Lookup(e.Key)
 		isBacklog := s != nil && s.Fit(pointOf(e, start, t)) == head.Backlog
-		if isConfirmed := s != nil && s.ConfirmedIn(epoch); isConfirmed && !isBacklog {
+		isConfirmed := s != nil && s.ConfirmedIn(epoch)
+		if isConfirmed && !isBacklog {
 			continue
 		}
-		keys, hasBacklog = append(keys, e.Key), hasBacklog || isBacklog
-		q.MinT, q.MaxT = min(q.MinT, max(start, t-writerWindow)), max(q.MaxT, t+writerWindow)
+		u.keys, u.hasBacklog, u.oldestStart = append(u.keys, e.Key), u.hasBacklog || isBacklog, min(u.oldestStart, start)
+		u.times.MinT, u.times.MaxT = min(u.times.MinT, t-writerWindow), max(u.times.MaxT, t+writerWindow)
+		if !isConfirmed { // Its last stretch can be any time after the point.
+			u.times.MaxT = math.MaxInt64
+		}
 	}
-	return keys, q, hasBacklog
+	return u
 }
 
-func (s *Store) hasFilesIn(t series.Tenant, minT, maxT int64) bool {
-	return len(s.Snapshot().Files(t, manifest.Samples, minT, maxT)) > 0
+func (s *Store) hasFilesSince(t series.Tenant, minT int64) bool {
+	return len(s.Snapshot().Files(t, manifest.Samples, minT, math.MaxInt64)) > 0
+}
+
+func (s *Store) readUndecided(ctx context.Context, t series.Tenant, u *undecided) (map[series.Identity]*writerHistory, error) {
+	var selector series.Selector
+	var identifier series.Identifier
+	histories := make(map[series.Identity]*writerHistory, len(u.keys))
+	for _, key := range u.keys {
+		selector.Add(key)
+		histories[identifier.Identify(key).Identity] = &writerHistory{}
+	}
+	// The matchers also select the diverted series, which only have one more label.
+	q := series.Query{Matchers: selector.Matchers(), MinT: u.times.MinT, MaxT: u.times.MaxT, Unsorted: true, AnyOrder: true}
+	return histories, s.readHistories(ctx, t, q, histories)
 }
 
 func (s *Store) readHistories(ctx context.Context, t series.Tenant, q series.Query, into map[series.Identity]*writerHistory) (err error) {
 	memory := s.opts.QueryMemory.Open()
 	defer memory.Close()
 	memory.SetPriority(t, budget.Priority{Rule: true}) // Like an alert, a write must not wait for dashboards.
-	ctx, cancel := context.WithTimeout(budget.WithReservation(series.WithPartial(ctx), memory), writerReadTimeout)
-	defer cancel()
-	set, err := s.Select(ctx, t, q)
+	set, err := s.Select(budget.WithReservation(series.WithPartial(ctx), memory), t, q)
 	if err != nil {
 		return err
 	}

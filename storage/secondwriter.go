@@ -20,6 +20,7 @@ const (
 	plainSeries destination = iota
 	divertedSeries
 	earlySeries
+	unplaced // See errUnplaced.
 )
 
 // placePoint chooses the destination of the data point at the start of the lists.
@@ -63,7 +64,7 @@ func pointOf(e *series.Entry, start, t int64) head.Point {
 
 // place applies head.Series.Fit, with what the stored samples add.
 func (w *appender) place(s *head.Series, p head.Point) destination {
-	if !s.ConfirmedIn(w.past.epoch) {
+	if !w.past.isSkipped && !s.ConfirmedIn(w.past.epoch) {
 		w.past.of(s).recordIn(s, &w.writers)
 		w.writers.Confirm(s, w.past.epoch)
 	}
@@ -73,6 +74,9 @@ func (w *appender) place(s *head.Series, p head.Point) destination {
 	case head.Early:
 		return earlySeries
 	case head.Backlog:
+		if w.past.err != nil {
+			return unplaced
+		}
 		return w.past.ensure(s).placeBacklog(p)
 	case head.TakesOver:
 		w.past.ensure(s) // The series is about to forget a stretch, in which later points of the batch may fall.
@@ -80,17 +84,21 @@ func (w *appender) place(s *head.Series, p head.Point) destination {
 	return plainSeries
 }
 
-// setAside leaves an entry for the pipeline to divert. The lists begin with the entry's own samples.
+// setAside leaves an entry for the pipeline to divert, or for a retry. The lists begin with the entry's own samples.
 //
 // It is reported as rejected too, because a node of 0.11.0 that has received the request passes that on to the client.
 func (w *appender) setAside(to destination, s *head.Series, e *series.Entry, samples []series.Sample, histograms []series.Histogram) {
+	start, t := e.FirstTimes(samples, histograms)
+	hash := series.HashPoint(e.Key, start, t)
+	if to == unplaced {
+		w.unplaced, w.written.FailedKeys = append(w.unplaced, hash), append(w.written.FailedKeys, series.HashKey(e.Key))
+		return
+	}
 	s.KeepActive(w.now)
 	w.written.RejectSeries(series.ReasonMultipleWriters, e.Key, e.Len(), func() string {
 		return fmt.Sprintf("several processes write this series; give each its own service.instance.id: %.1000s", s.Labels)
 	})
 	w.written.RejectOf(s.Labels.Get(promlabels.MetricName), e.Len())
-	start, t := e.FirstTimes(samples, histograms)
-	hash := series.HashPoint(e.Key, start, t)
 	w.written.SecondWriters = append(w.written.SecondWriters, hash)
 	if to == earlySeries {
 		w.written.EarlyPoints = append(w.written.EarlyPoints, hash)
@@ -98,7 +106,7 @@ func (w *appender) setAside(to destination, s *head.Series, e *series.Entry, sam
 }
 
 // withoutSecondWriters returns the batch to write again after a conflict: without the entries that the first attempt has
-// rejected, and without checks. The caller gets the result of the first attempt, and a later one could decide differently.
+// set aside, and without checks. The caller gets the result of the first attempt, and a later one could decide differently.
 func withoutSecondWriters(b *series.Batch, rejected []uint64) *series.Batch {
 	if !slices.ContainsFunc(b.Entries, func(e series.Entry) bool { return e.CheckedPoint != 0 }) {
 		return b

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -185,6 +186,57 @@ func TestPastWritersAreReadOnce(t *testing.T) {
 	}
 	if failures := testutil.ToFloat64(r.store.metrics.writerReadFailures); failures != 1 {
 		t.Errorf("%v reads failed, want 1", failures)
+	}
+}
+
+// Without its history, a displaced server's late point would seem to fit before the last stretch.
+func TestBacklogWaitsForItsRead(t *testing.T) {
+	t.Parallel()
+	r, now := newRig(t, nil), time.Now().UnixMilli()
+	r.append(addChecked(&series.Batch{}, now-60_000, now-50_000, "m"))
+	r.flush()
+	for _, f := range r.liveFiles() {
+		if err := r.bucket.Delete(t.Context(), f.Name); err != nil {
+			t.Fatal(err)
+		}
+	}
+	r.append(addChecked(&series.Batch{}, now-4000, now, "m", "replaced"))
+	b := addChecked(&series.Batch{}, now-series.DayMillis, now-10_000, "m")
+	addChecked(b, now-4000, now, "replaced")
+	b.Samples[1].V++ // So the batch is written twice.
+	w, err := r.store.Append(t.Context(), tenant, b)
+	if !errors.Is(err, series.ErrOverload) || errors.Is(err, series.ErrCorrupt) || w.Samples != 1 || len(w.FailedKeys) != 1 {
+		t.Errorf("%+v, %v", w, err)
+	}
+	if start, from, _ := r.store.known.Tenant(tenant).Lookup(b.Entries[0].Key).LastStretch(); start != now-4000 || from != start {
+		t.Errorf("the last stretch is from %d, with the start %d", from, start)
+	}
+	set := r.selectSet(t.Context(), series.Query{Matchers: all().Matchers, MinT: now - 10_000, MaxT: now - 10_000, Exact: true, NoSamples: true})
+	if set.Next() {
+		t.Errorf("the late point was stored in %v", set.At().Labels())
+	}
+}
+
+// The first point after a restart decides what is read, for all processes of its series.
+func TestReadAfterRestartServesOtherProcesses(t *testing.T) {
+	t.Parallel()
+	const minute = 60_000
+	now := time.Now().UnixMilli()
+	server, job := now-10*series.DayMillis, now-10*minute
+	for name, first := range map[string]struct{ start, t int64 }{
+		"an old backlog":    {server, now - 3*series.DayMillis},
+		"a younger process": {job + 2*minute, job + 3*minute},
+	} {
+		r := newRig(t, nil)
+		r.append(addChecked(&series.Batch{}, server, job+minute, "m"))
+		r.append(addChecked(&series.Batch{}, job, now-minute, "m"))
+		forgetful["after a clean stop"](r)
+		r.append(addChecked(&series.Batch{}, first.start, first.t, "m"))
+		for _, p := range [][2]int64{{job, job + minute/2}, {server, now}} {
+			if w := r.append(addChecked(&series.Batch{}, p[0], p[1], "m")); w.StoredAny() {
+				t.Errorf("after %s, the point %v was stored in the plain series", name, p)
+			}
+		}
 	}
 }
 

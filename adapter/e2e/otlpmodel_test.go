@@ -199,8 +199,8 @@ func (m *writerModel) check(s modelService, stored matrix) error {
 	return nil
 }
 
-// run sends the model's exports to random nodes. settle returns when all replicas have what was acknowledged.
-func (m *writerModel) run(nodes []*runningNode, settle func()) {
+// run sends the model's exports to random nodes.
+func (m *writerModel) run(nodes []*runningNode) {
 	rng := seed.Rand(m.t)
 	var pending []modelExport
 	for id := range tier.Size(20, 20, 200) {
@@ -212,7 +212,6 @@ func (m *writerModel) run(nodes []*runningNode, settle func()) {
 		due, _ := slices.BinarySearchFunc(pending, round*writerModelSeconds/writerModelRounds, func(e modelExport, end int) int { return cmp.Compare(e.arrives, end) })
 		for request := range slices.Chunk(pending[:due], 1+due/3) {
 			m.send(nodes[rng.IntN(len(nodes))], request)
-			settle()
 		}
 		pending = pending[due:]
 		switch n := nodes[rng.IntN(len(nodes))]; round % 12 {
@@ -244,7 +243,7 @@ func TestWriterModel(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, "")
 	n.startReady()
-	newWriterModel(t).run([]*runningNode{n}, func() {})
+	newWriterModel(t).run([]*runningNode{n})
 }
 
 func TestWriterModelWithShards(t *testing.T) {
@@ -252,10 +251,5 @@ func TestWriterModelWithShards(t *testing.T) {
 	t.Parallel()
 	c := newShardedCluster(t, storagetest.Database(t), 2, 2)
 	c.start(adapterBinary)
-	m := newWriterModel(t)
-	m.run(c.replicas(), func() {
-		for _, n := range c.replicas() { // A replica catches up before it serves a query.
-			m.samples(n, -1, 0)
-		}
-	})
+	newWriterModel(t).run(c.replicas())
 }
