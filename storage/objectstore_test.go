@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -24,6 +25,8 @@ import (
 type countedStore struct {
 	cache.Store
 	objects bucket.Bucket
+	// hangsDuring, if set, makes requests hang until it ends. A download outlives the read that began it.
+	hangsDuring atomic.Pointer[context.Context]
 
 	mu       sync.Mutex
 	requests int
@@ -36,6 +39,10 @@ type countedStore struct {
 func (*countedStore) Concurrency() int { return 128 }
 
 func (s *countedStore) Get(ctx context.Context, name string, p []byte, off int64) (int64, error) {
+	if outage := s.hangsDuring.Load(); outage != nil {
+		<-(*outage).Done()
+		return 0, errors.New("the object store did not respond")
+	}
 	s.mu.Lock()
 	s.requests++
 	if s.requests == s.together {

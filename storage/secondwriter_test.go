@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -13,7 +12,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/prometheus/prometheus/model/histogram"
 
-	"herringbone/storage/bucket"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -240,23 +238,16 @@ func TestReadAfterRestartServesOtherProcesses(t *testing.T) {
 	}
 }
 
-// hangingBucket opens nothing until its caller gives up.
-type hangingBucket struct{ bucket.Bucket }
-
-func (hangingBucket) Open(ctx context.Context, _ string) (bucket.Object, error) {
-	<-ctx.Done()
-	return nil, ctx.Err()
-}
-
 func TestWriteOutlastsHangingReadOfPastWriters(t *testing.T) {
 	t.Parallel()
 	r, now := newRig(t, nil), time.Now().UnixMilli()
 	r.append(addChecked(&series.Batch{}, now-60_000, now-50_000, "m"))
 	r.flush()
-	r.close()
 	var log seriestest.Log
-	r.wrap, r.log = func(b bucket.Bucket) bucket.Bucket { return hangingBucket{b} }, slog.New(slog.NewTextHandler(&log, nil))
-	r.open()
+	r.log = slog.New(slog.NewTextHandler(&log, nil))
+	r.close()
+	r.open() // It reads the files once, for the SQL schema.
+	r.reopenCold().hangsDuring.Store(new(t.Context()))
 	if w := r.append(addChecked(&series.Batch{}, now-60_000, now, "m")); !w.StoredAny() || !strings.Contains(log.String(), "level=WARN msg=\"could not read") {
 		t.Errorf("%+v, with the log %s", w, log.String())
 	}
