@@ -83,7 +83,15 @@ func TestReplayEqualsAlerts(t *testing.T) {
 			t.Errorf("%s\nin chunks of %v (-ALERTS +replay):\n%s", group, chunk, diff)
 		}
 		// From a later start, the replay does not know the earlier states.
-		for _, r := range []*runner.Replayed{whole, h.replay(time.Duration(5+rng.IntN(10))*time.Minute, group)} {
+		results := []*runner.Replayed{whole, h.replay(time.Duration(5+rng.IntN(10))*time.Minute, group)}
+		// With keep_firing_for, they decide when a limit is exceeded, and the result has to say so.
+		if dependsOnThem := strings.Contains(group, "limit: 3") && !strings.Contains(group, "keep_firing_for: 0s"); dependsOnThem {
+			if !strings.Contains(fmt.Sprint(results[1].Notes), "limit") {
+				t.Errorf("%s\nhas the notes %q", group, results[1].Notes)
+			}
+			results = results[:1]
+		}
+		for _, r := range results {
 			sameFailures := slices.Equal(recordedFailures(r.Failures), recordedFailures(r.LiveFailures))
 			if !r.Compared || r.DifferentAlerts+len(r.Unrecorded) > 0 || r.Incomplete != "" || !sameFailures {
 				t.Errorf("%s\nin chunks of %v: %+v", group, chunk, r)

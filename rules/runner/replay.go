@@ -79,7 +79,7 @@ func (p *Replay) Run(ctx context.Context, env *Env, host Host) *Replayed {
 	return result
 }
 
-// notes names what the replay takes from other rules.
+// notes names what the result depends on, besides the rule and its samples.
 func (p *Replay) notes() (notes []string) {
 	d, writers := &p.Group.ParsedRules[p.Index], p.Graph.writersIn(p.Group.Tenant)
 	for _, s := range d.Selectors {
@@ -93,6 +93,9 @@ func (p *Replay) notes() (notes []string) {
 	}
 	if p.Compare && slices.ContainsFunc(writers[series.AlertsMetric], p.sharesAlerts) {
 		notes = append(notes, "Another rule has the same name and labels, so the live history can include its alerts.")
+	}
+	if p.Group.Limit > 0 && d.KeepFiringFor > 0 { // Exceeding the limit resets all alerts, so no earlier start is sure to be enough.
+		notes = append(notes, "Alerts that kept firing from before the replay counted toward the group's limit, so the limit can be exceeded at other times than it was live.")
 	}
 	slices.Sort(notes)
 	return slices.Compact(notes)
