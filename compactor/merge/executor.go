@@ -163,10 +163,10 @@ func writers(j *plan.Job) int {
 }
 
 // rowGroupRows is how many rows a row group of each of n files may have at most,
-// so that their pages fit the memory of the executor.
+// so that their pages fit the memory of one job.
 func (x *Executor) rowGroupRows(n int) int {
 	const bytesPerRow = 12 // More than incompressible samples take.
-	share := x.opts.MemoryBytes / 4 / int64(max(n, 1))
+	share := min(x.opts.MemoryBytes, defaultMemoryBytes) / 4 / int64(max(n, 1))
 	return int(max(share/bytesPerRow, 16<<10))
 }
 

@@ -74,12 +74,15 @@ func InputMemory(f *manifest.File, splitIndex bool) int64 {
 	return n + f.Series*SeriesMemory
 }
 
-// maxFileSeries is the number of series at which outputs are cut. Their index gets a third as much memory as the inputs.
+// maxIndexMemory bounds the index of an output. If it grew with the memory of all jobs, more memory would not admit more of them.
+const maxIndexMemory = 64 << 20
+
+// maxFileSeries is the number of series at which outputs are cut. Their index gets up to a third as much memory as the inputs.
 func (l Levels) maxFileSeries() int64 {
 	if l.MemoryBytes == 0 {
 		return math.MaxInt32
 	}
-	return max(l.MemoryBytes/3/SeriesMemory, block.MaxUnsplitSeries)
+	return max(min(l.MemoryBytes/3, maxIndexMemory)/SeriesMemory, block.MaxUnsplitSeries)
 }
 
 // A run of wholeInput bytes counts as one of MaxInputs. Smaller ones count as a fraction, so that thousands of tiny files are

@@ -190,3 +190,15 @@ func TestDownsampledRangesAreRemovedTogether(t *testing.T) {
 		t.Errorf("got %v", got)
 	}
 }
+
+// Up to 0.11.0, more memory gave files more series.
+func TestFilesWithMoreSeriesThanTodaysLimitStay(t *testing.T) {
+	in, files := scenario{now: "d60 00:00", files: []string{"a L4 d0 names a-c", "b L4 d0 names d-f"}}.input(t)
+	in.Files, in.Levels.MemoryBytes = slices.Values(files), 3<<30
+	for _, f := range files {
+		f.Series = 10 * in.Levels.maxFileSeries()
+	}
+	if jobs := Make(in); len(jobs) > 0 {
+		t.Errorf("they are rewritten: %v", jobs)
+	}
+}
