@@ -2,6 +2,9 @@ package compactor
 
 import "time"
 
+// JobMemoryBytes is enough for one large job.
+const JobMemoryBytes = 256 << 20
+
 // docs/reference/large-clusters.md explains where these costs come from.
 const (
 	sampleMergeTime = 500 * time.Nanosecond
@@ -17,3 +20,6 @@ func (o Options) SeriesCapacity(scrapeInterval time.Duration) (idle, busy int64)
 
 // MemoryBytes returns the memory of all jobs together.
 func (c *Compactor) MemoryBytes() int64 { return c.opts.MemoryBytes }
+
+// Concurrency returns how many jobs may run at once.
+func (c *Compactor) Concurrency() int { return c.tuned().Concurrency }

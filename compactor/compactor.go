@@ -78,7 +78,7 @@ func New(o Options) (*Compactor, error) {
 	c.registerConversionMetrics()
 	c.retention = c.newRetention()
 	c.merger = merge.New(merge.Options{
-		Bucket: o.Bucket, Catalog: o.Catalog, Node: o.Node, MemoryBytes: o.MemoryBytes, MaxFileBytes: o.Levels.MaxFileBytes,
+		Bucket: o.Bucket, Catalog: o.Catalog, Node: o.Node, Concurrency: o.Concurrency, MemoryBytes: o.MemoryBytes, MaxFileBytes: o.Levels.MaxFileBytes,
 		ReadBytesPerSecond: o.ReadBytesPerSecond, WriteBytesPerSecond: o.WriteBytesPerSecond,
 		Duty: o.Duty, DutyUnderLoad: o.DutyUnderLoad, Now: o.Now, MayWrite: c.retention.MayWrite,
 		MayGrow: c.retention.MayGrow, Drops: dropOrder{c},
@@ -184,7 +184,7 @@ type Options struct {
 	Leased func(context.Context) context.Context
 
 	Interval    time.Duration // Pause when there is nothing to do.
-	Concurrency int           // Jobs side by side.
+	Concurrency int           // Jobs, or ranges of jobs, side by side.
 	Levels      plan.Levels
 	Rules       []plan.Rule
 
@@ -241,7 +241,7 @@ func DefaultOptions() Options {
 		Interval:          30 * time.Second,
 		Concurrency:       1,
 		Levels:            plan.DefaultLevels(),
-		MemoryBytes:       256 << 20,
+		MemoryBytes:       JobMemoryBytes,
 		Duty:              1,
 		DutyUnderLoad:     0.25,
 		RetentionInterval: 10 * time.Minute,
@@ -590,6 +590,7 @@ func (c *Compactor) Tune(o Options) error {
 	o.MemoryBytes, o.Levels.MaxFileBytes = c.opts.MemoryBytes, c.opts.Levels.MaxFileBytes
 	o.Levels.MemoryBytes = o.levelsMemory()
 	c.merger.Pace(o.ReadBytesPerSecond, o.WriteBytesPerSecond, o.Duty, o.DutyUnderLoad)
+	c.merger.SetConcurrency(o.Concurrency)
 	c.tuning.Lock()
 	defer c.tuning.Unlock()
 	c.current.Store(&o)

@@ -32,6 +32,19 @@ type round struct {
 
 	// goesFirst reports whether the size limit of a scope needs a job to run ahead of the others. Set by planned; nil: none does.
 	goesFirst func(scope series.Tenant, j plan.Job) bool
+	// spareBytes is plan.State.SpareDiskBytes. Set by planned; nil: no limit.
+	spareBytes *int64
+}
+
+// fitsOnDisk reports whether so many bytes fit beside the disk's reserve.
+func (r round) fitsOnDisk(bytes int64) bool { return r.spareBytes == nil || bytes <= *r.spareBytes }
+
+// bytesRead estimates the size of a job's outputs.
+func bytesRead(j plan.Job) (bytes int64) {
+	for _, f := range j.FilesRead() {
+		bytes += f.Size
+	}
+	return bytes
 }
 
 // reserveSpace reports whether the size limits let a job start, and if so reserves its space.
@@ -103,7 +116,6 @@ func (c *Compactor) round(ctx context.Context, r round) (tally, error) {
 func (c *Compactor) workAll(ctx context.Context, s *manifest.Snapshot, jobs []plan.Job) []error {
 	began, atOnce := time.Now(), c.tuned().Concurrency
 	errs, ran := make([]error, len(jobs)), len(jobs)
-	shareConcurrency(jobs, atOnce)
 	var stop atomic.Bool
 	var g errgroup.Group
 	g.SetLimit(atOnce)
@@ -126,20 +138,6 @@ func (c *Compactor) workAll(ctx context.Context, s *manifest.Snapshot, jobs []pl
 	return errs[:ran]
 }
 
-// shareConcurrency limits the concurrent ranges of each job by its share of the rows, so that a round's jobs end together.
-func shareConcurrency(jobs []plan.Job, concurrency int) {
-	rows, total := make([]int64, len(jobs)), int64(0)
-	for i := range jobs {
-		for _, f := range jobs[i].FilesRead() {
-			rows[i] += f.Rows
-		}
-		total += rows[i]
-	}
-	for i := range jobs {
-		jobs[i].Ranges = min(jobs[i].Ranges, int((int64(concurrency)*rows[i]+total/2)/max(total, 1)))
-	}
-}
-
 // planned makes a plan from the newest snapshot, which it returns too.
 func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *manifest.Snapshot, error) {
 	if err := c.opts.Catalog.Refresh(ctx); err != nil {
@@ -160,6 +158,7 @@ func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *manifes
 		return nil, nil, fmt.Errorf("plan: %w", err)
 	}
 	state, limits := c.planState(s, quarantined, constraints, at), constraints.Limits
+	r.spareBytes = state.SpareDiskBytes
 	if len(limits) > 0 && !r.cleanAll {
 		urgent := s.MostFlushed() >= plan.UrgentFlushes
 		for scope := range limits {
@@ -246,14 +245,22 @@ func (c *Compactor) pick(jobs []plan.Job, r round) []plan.Job {
 	if len(preferred) > 0 {
 		first = preferred
 	}
-	n := max(c.tuned().Concurrency, len(first)/partOfPlan)
+	atOnce := c.tuned().Concurrency
+	n := max(atOnce, len(first)/partOfPlan)
 	if r.most > 0 {
-		n = min(n, max(c.tuned().Concurrency, r.most))
+		n = min(n, max(atOnce, r.most))
 	}
 	var picked []plan.Job
+	var bytes int64
 	for _, j := range c.order(first, r) {
-		if len(picked) < n && r.reserveSpace(j) {
+		// On a nearly full disk, jobs that would each succeed alone could all fail together. No later job passes one that has to wait.
+		sharesDisk := atOnce > 1 && len(picked) > 0
+		if len(picked) == n || sharesDisk && !r.fitsOnDisk(bytes+bytesRead(j)) {
+			break
+		}
+		if r.reserveSpace(j) {
 			picked = append(picked, j)
+			bytes += bytesRead(j)
 		}
 	}
 	return picked
@@ -329,7 +336,8 @@ func (c *Compactor) takeTurns(jobs, now []plan.Job) {
 
 // work runs one job. A panic is an error of the job.
 func (c *Compactor) work(ctx context.Context, s *manifest.Snapshot, j plan.Job) error {
-	j.UseStartTimestamps = c.current.Load().UseStartTimestamps
+	tuned := c.tuned()
+	j.UseStartTimestamps, j.Ranges = tuned.UseStartTimestamps, min(j.Ranges, tuned.Concurrency)
 	if j.DryRun {
 		j.Why = "dry run: " + j.Why
 	}

@@ -7,6 +7,7 @@ import (
 
 	"herringbone/compactor/plan"
 	"herringbone/compactor/retention"
+	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
 
@@ -63,5 +64,19 @@ func TestFailedJobsLoseTheirPriority(t *testing.T) {
 	r.tries.exhausted(jobs[2], time.Now())
 	if got := c.order(jobs, r); !got[2].Shrinks {
 		t.Errorf("a job that found no space delays the others: %+v", got)
+	}
+}
+
+func TestConcurrentJobsMustFitOnTheDiskTogether(t *testing.T) {
+	c := &Compactor{}
+	c.current.Store(&Options{Concurrency: 4})
+	var jobs []plan.Job
+	for _, size := range []int64{100, 100, 300, 1} {
+		jobs = append(jobs, plan.Job{Kind: plan.Clean, Inputs: []plan.Input{{File: &manifest.File{Size: size}}}})
+	}
+	for spareBytes, want := range map[int64]int{-1: 1, 199: 1, 250: 2, 501: 4} {
+		if got := c.pick(jobs, round{tries: newBackoff(), spareBytes: &spareBytes}); len(got) != want {
+			t.Errorf("with %d spare bytes, %d jobs run, want %d", spareBytes, len(got), want)
+		}
 	}
 }

@@ -2,6 +2,7 @@ package config
 
 import (
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -301,6 +302,7 @@ func TestEnableFeatures(t *testing.T) {
 
 // In a small container, what is not configured shares the memory that there is.
 func TestWorkFitsSmallContainers(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
 	c := Default()
 	for _, tt := range []struct{ limit, writes, compaction int64 }{
 		{0, 192 << 20, 256 << 20},

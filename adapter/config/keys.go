@@ -134,7 +134,7 @@ type StorageConfig struct {
 	// Retention periods for specific series. If several rules match a series, the shortest period applies.
 	RetentionRules []RetentionRule `yaml:"retention_rules,omitempty"`
 	// Memory for active series and unflushed samples, at least 16MiB. 0B means 40% of the Go memory limit (see
-	// runtime.memory_limit), or 70% without the query role. Once the memory for series is full, samples of new
+	// runtime.memory_limit), or up to 70% without the query role. Once the memory for series is full, samples of new
 	// series are rejected with 503.
 	Memory Size `yaml:"memory"`
 	// Size at which the in-memory write buffer is flushed to Parquet, at least 1MiB. 0B means 96MiB plus 512
@@ -720,10 +720,11 @@ type CompactionConfig struct {
 	Enabled bool `yaml:"enabled" reload:"no"`
 	// How often an idle compactor checks for work. Must be greater than 0.
 	Interval Duration `yaml:"interval" rare:"yes"`
-	// Number of compaction jobs that run concurrently. A large job can use several of these slots.
+	// Number of compaction jobs that run concurrently. A large job can use several of these slots. 0 means one per
+	// 4 cores, but at most one per 4GiB of the Go memory limit, or per 256MiB of compaction.memory if that is set.
 	Concurrency int `yaml:"concurrency"`
 	// Memory for all compaction jobs, at least 16MiB. 0B means 256MiB or 15% of the Go memory limit,
-	// whichever is less.
+	// whichever is less, plus 256MiB for each further job, up to a sixteenth of that limit.
 	Memory Size `yaml:"memory" reload:"no"`
 	// Maximum read throughput of all jobs combined, per second. 0B means no limit.
 	ReadRate Size `yaml:"read_rate" rare:"yes"`

@@ -71,6 +71,9 @@ func (c Config) StorageOptions(dir string, limit int64) storage.Options {
 	o := c.Storage.Options(dir, limit)
 	if !c.Roles.Has(Query) && c.Storage.Memory == 0 {
 		o.MemoryBytes = int64(storageShareAlone * float64(limit))
+		if c.Compacts() { // That share leaves no room for more jobs.
+			o.MemoryBytes -= c.Compaction.addedBytes(limit)
+		}
 	}
 	if !c.Roles.Has(Ingest) {
 		o.ReadOnly = true
@@ -289,7 +292,7 @@ func defaultCompactionConfig() CompactionConfig {
 	o := compactor.DefaultOptions()
 	l := o.Levels
 	return CompactionConfig{
-		Enabled: true, Interval: Duration(o.Interval), Concurrency: o.Concurrency,
+		Enabled: true, Interval: Duration(o.Interval),
 		ReadRate: Size(o.ReadBytesPerSecond), WriteRate: Size(o.WriteBytesPerSecond), Duty: o.Duty, DutyUnderLoad: o.DutyUnderLoad,
 		Level0Files: l.Level0Files, Level0Age: Duration(l.Level0Age), Window: Duration(l.Window), Lateness: Duration(l.Lateness),
 		Settle: Duration(l.Settle), MaxWait: Duration(l.MaxWait), Units: slices.Clone(knownUnits), MaxFileSize: Size(l.MaxFileBytes), MaxInputs: l.MaxInputs,
@@ -315,19 +318,12 @@ func defaultScrubConfig() ScrubConfig {
 	return ScrubConfig{Rate: Size(o.Scrub.BytesPerSecond), Interval: Duration(o.Scrub.Interval)}
 }
 
-// leastCompaction is the least memory that compaction works with.
-const leastCompaction = 16 << 20
-
-func (s CompactionConfig) bytes(limit int64) int64 {
-	return max(workSize(s.Memory, limit, compactor.DefaultOptions().MemoryBytes), leastCompaction)
-}
-
 // CompactorOptions are the compactor's, without what it works on, in a process that may use
 // limit bytes of memory; 0 is no limit.
 func (c Config) CompactorOptions(limit int64) (compactor.Options, error) {
 	o := compactor.DefaultOptions()
 	s := c.Compaction
-	o.Interval, o.Concurrency, o.MemoryBytes = time.Duration(s.Interval), s.Concurrency, s.bytes(limit)
+	o.Interval, o.Concurrency, o.MemoryBytes = time.Duration(s.Interval), s.jobs(limit), s.bytes(limit)
 	o.ReadBytesPerSecond, o.WriteBytesPerSecond = int64(s.ReadRate), int64(s.WriteRate)
 	o.Duty, o.DutyUnderLoad = s.Duty, s.DutyUnderLoad
 	o.Levels = s.levels()
@@ -516,7 +512,7 @@ func (s CompactionConfig) checks() []check {
 	const day = Duration(24 * time.Hour)
 	return []check{
 		{s.Interval > 0, "compaction.interval", "greater than 0", s.Interval},
-		{s.Concurrency >= 1, "compaction.concurrency", "at least 1", s.Concurrency},
+		{s.Concurrency >= 0, "compaction.concurrency", "0 or more", s.Concurrency},
 		{s.Memory == 0 || s.Memory >= leastCompaction, "compaction.memory", "0 or at least 16MiB", s.Memory},
 		{s.ReadRate >= 0, "compaction.read_rate", "0 or more", s.ReadRate},
 		{s.WriteRate >= 0, "compaction.write_rate", "0 or more", s.WriteRate},

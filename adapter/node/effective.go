@@ -40,6 +40,7 @@ func (n *node) automaticValues(c config.Config) (map[string]string, error) {
 		"runtime.memory_limit":             human.Bytes(process),
 	}
 	if n.compactor != nil {
+		values["compaction.concurrency"] = fmt.Sprint(n.compactor.Concurrency())
 		values["compaction.memory"] = human.Bytes(n.compactor.MemoryBytes())
 	}
 	if size, err := datadir.TenthOfDisk(cmp.Or(c.Cache.Dir, filepath.Join(n.options.DataDir, "cache"))); err == nil { // Only object storage has one.

@@ -214,11 +214,7 @@ func (n *node) openCompactor() (*compactor.Compactor, error) {
 		n.log.Warn("compaction, retention and garbage collection are disabled because compaction.enabled is false; waiting retention changes and size cutoffs stay as they are until a node runs retention")
 		return nil, nil
 	}
-	limit, err := Memory()
-	if err != nil {
-		return nil, err
-	}
-	o, err := n.compactorOptions(n.cfg, limit)
+	o, err := n.compactorOptions(n.cfg)
 	if err != nil {
 		return nil, err
 	}

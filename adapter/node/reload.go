@@ -321,7 +321,7 @@ func (n *node) tune(c config.Config) error {
 	if err != nil {
 		return err
 	}
-	compaction, err := n.compactorOptions(c, 0) // Its memory stays as it is.
+	compaction, err := n.compactorOptions(c) // Its memory stays as it is.
 	if err != nil {
 		return err
 	}

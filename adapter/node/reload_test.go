@@ -3,6 +3,8 @@ package node
 import (
 	"log/slog"
 	"net/http"
+	"runtime"
+	"runtime/debug"
 	"strings"
 	"testing"
 
@@ -64,5 +66,15 @@ func TestReloadIsAdmin(t *testing.T) {
 		if w := ask(r.handler(), method, "/-/reload"); w.Code != want {
 			t.Errorf("%s: %d, want %d", method, w.Code, want)
 		}
+	}
+}
+
+func TestTuningKeepsTheAutomaticConcurrency(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(8))
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(16 << 30))
+	n := tenantNode(t)
+	before := n.compactor.Concurrency()
+	if err := n.tune(n.cfg); err != nil || before != 2 || n.compactor.Concurrency() != 2 {
+		t.Errorf("%d jobs before and %d after, want 2; the error is %v", before, n.compactor.Concurrency(), err)
 	}
 }

@@ -50,7 +50,7 @@ func (n *node) previousRetention() *compactor.Options {
 	var o compactor.Options
 	c, err := n.cfg.WithRetentionPeriods(text)
 	if err == nil {
-		o, err = n.compactorOptions(c, 0)
+		o, err = n.compactorOptions(c)
 	}
 	if err != nil {
 		n.log.Warn("could not read the previous retention settings", "file", retentionFile, "err", err)

@@ -127,7 +127,7 @@ func (n *node) configurePipeline(c config.Config) error {
 	if err != nil {
 		return err
 	}
-	compaction, err := n.compactorOptions(c, limit)
+	compaction, err := n.compactorOptions(c)
 	if err != nil {
 		return err
 	}

@@ -93,7 +93,11 @@ func TenantSettings(ctx context.Context, in access.Store) (map[series.Tenant]con
 func (n *node) withTenants(c config.Config) config.Config { return c.WithTenants(n.tenantSettings()) }
 
 // compactorOptions returns the options of c with the tenant settings in the catalog.
-func (n *node) compactorOptions(c config.Config, limit int64) (compactor.Options, error) {
+func (n *node) compactorOptions(c config.Config) (compactor.Options, error) {
+	limit, err := Memory()
+	if err != nil {
+		return compactor.Options{}, err
+	}
 	settings := n.tenantSettings()
 	o, err := c.WithTenants(settings).CompactorOptions(limit)
 	o.Iceberg = config.IcebergTenants(settings)

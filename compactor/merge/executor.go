@@ -3,6 +3,7 @@ package merge
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"math"
 	"slices"
 	"sync"
@@ -29,6 +30,8 @@ type Options struct {
 	Catalog manifest.Committer
 	Node    string // Who writes, for the catalog and for people.
 
+	// Concurrency is how many jobs, or ranges of jobs, work at once. 0 does not limit.
+	Concurrency int
 	// MemoryBytes is what the jobs that run at once may take together; default
 	// defaultMemoryBytes. A job that needs more runs, but alone.
 	MemoryBytes int64
@@ -64,6 +67,9 @@ type DropOrder interface {
 }
 
 func (o Options) withDefaults() Options {
+	if o.Concurrency <= 0 {
+		o.Concurrency = math.MaxInt32
+	}
 	if o.MemoryBytes <= 0 {
 		o.MemoryBytes = defaultMemoryBytes
 	}
@@ -85,16 +91,17 @@ func (o Options) withDefaults() Options {
 // Executor runs jobs: it reads the inputs, writes the outputs, checks them, and
 // commits the exchange.
 //
-// Concurrency: Run may be called from any goroutine; jobs wait for each other's
-// memory.
+// Concurrency: Run may be called from any goroutine. A job waits for memory first, and then for a slot. Whoever holds a slot
+// waits for neither, so there is no deadlock.
 type Executor struct {
 	opts   Options
 	memory *semaphore.Weighted
 
 	growing sync.Mutex // Held from MayGrow to the commit, so that two jobs do not count on the same room.
 
-	pacing        sync.Mutex    // Guards what follows, and the shares of opts.
+	pacing        sync.Mutex    // Guards what follows, and the concurrency and shares of opts.
 	reads, writes *rate.Limiter // nil: no limit.
+	slots         *semaphore.Weighted
 }
 
 // New makes an Executor.
@@ -103,6 +110,7 @@ func New(o Options) *Executor {
 	return &Executor{
 		opts:   o,
 		memory: semaphore.NewWeighted(o.MemoryBytes),
+		slots:  semaphore.NewWeighted(int64(o.Concurrency)),
 		reads:  work.Limiter(o.ReadBytesPerSecond),
 		writes: work.Limiter(o.WriteBytesPerSecond),
 	}
@@ -116,6 +124,26 @@ func (x *Executor) Pace(readBytesPerSecond, writeBytesPerSecond int64, duty, dut
 	o := Options{Duty: duty, DutyUnderLoad: dutyUnderLoad}.withDefaults()
 	x.opts.Duty, x.opts.DutyUnderLoad = o.Duty, o.DutyUnderLoad
 	x.reads, x.writes = work.Limiter(readBytesPerSecond), work.Limiter(writeBytesPerSecond)
+}
+
+// SetConcurrency changes Options.Concurrency for the jobs and ranges that begin from now on.
+func (x *Executor) SetConcurrency(n int) {
+	x.pacing.Lock()
+	defer x.pacing.Unlock()
+	if n != x.opts.Concurrency {
+		x.opts.Concurrency, x.slots = n, semaphore.NewWeighted(int64(n))
+	}
+}
+
+// takeSlot waits for one of Options.Concurrency. release may be called more than once.
+func (x *Executor) takeSlot(ctx context.Context) (release func(), err error) {
+	x.pacing.Lock()
+	slots := x.slots
+	x.pacing.Unlock()
+	if err := slots.Acquire(ctx, 1); err != nil {
+		return nil, fmt.Errorf("wait for other jobs: %w", err)
+	}
+	return sync.OnceFunc(func() { slots.Release(1) }), nil
 }
 
 // What a job takes of memory beside its inputs (see plan.InputMemory), measured by

@@ -211,9 +211,15 @@ func (x *Executor) Run(ctx context.Context, s *manifest.Snapshot, j plan.Job) (_
 		return Result{}, fmt.Errorf("wait for memory: %w", err)
 	}
 	defer x.memory.Release(need)
+	releaseSlot, err := x.takeSlot(ctx)
+	if err != nil {
+		return Result{}, err
+	}
+	defer releaseSlot()
 	stop := work.CompactionHeadroom.Enforce()
 	defer stop()
 	w := newWork(ctx, x, s, &j)
+	w.releaseSlot = releaseSlot
 	defer func() { err = errors.Join(err, w.close()) }()
 	began := time.Now()
 	if err := w.run(); err != nil {
@@ -440,6 +446,8 @@ type task struct {
 	job      *plan.Job
 	pace     *work.Pace
 	fields   manifest.Fields // Of the tenant, including those that the job has registered.
+
+	releaseSlot func() // Passes the job's slot on to its ranges. It is nil in the task of a range.
 
 	from, to labels.Labels // The range of series, excluding to. Empty labels mean no limit.
 	splits   int           // How many boundaries between concurrent ranges there were.

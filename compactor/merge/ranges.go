@@ -55,7 +55,7 @@ func boundaries(sources []*source, n int) (found []labels.Labels) {
 	return slices.CompactFunc(found, labels.Equal)
 }
 
-// mergeRanges calls mergeRange for each range of the job, for as many at once as the executor has memory to spare.
+// mergeRanges calls mergeRange for each range of the job, for as many at once as the executor has slots and memory to spare.
 func (w *task) mergeRanges(sources []*source) error {
 	bounds := boundaries(sources, w.job.Ranges)
 	if w.splits = len(bounds); w.splits == 0 {
@@ -67,30 +67,39 @@ func (w *task) mergeRanges(sources []*source) error {
 		extra++
 	}
 	defer w.x.memory.Release(int64(extra) * need)
+	w.releaseSlot() // Only the commit follows the ranges.
 	g, ctx := errgroup.WithContext(w.ctx)
 	g.SetLimit(1 + extra)
-	var tasks []*task
-	from := labels.EmptyLabels()
-	for _, to := range append(bounds, labels.EmptyLabels()) {
-		t := newWork(ctx, w.x, w.snapshot, w.job)
-		t.from, t.to = from, to
-		for _, s := range sources {
-			own := *s
-			t.sources = append(t.sources, &own)
-		}
-		tasks, from = append(tasks, t), to
+	edges := slices.Concat([]labels.Labels{labels.EmptyLabels()}, bounds, []labels.Labels{labels.EmptyLabels()})
+	tasks := make([]*task, len(bounds)+1)
+	for i := range tasks {
 		g.Go(func() (err error) {
 			defer func() {
 				if p := recover(); p != nil {
 					err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
 				}
 			}()
+			release, err := w.x.takeSlot(ctx)
+			if err != nil {
+				return err
+			}
+			defer release()
+			t := newWork(ctx, w.x, w.snapshot, w.job)
+			t.from, t.to = edges[i], edges[i+1]
+			for _, s := range sources {
+				own := *s
+				t.sources = append(t.sources, &own)
+			}
+			tasks[i] = t
 			defer t.closeSources()
 			return t.mergeRange(t.sources)
 		})
 	}
 	err := g.Wait()
 	for _, t := range tasks { // Also after an error, so that their outputs are deleted.
+		if t == nil {
+			continue
+		}
 		w.made, w.writing = append(w.made, t.made...), append(w.writing, t.writing...)
 		w.rows.add(&t.rows)
 		w.buckets.add(&t.buckets)

@@ -434,7 +434,7 @@ type Job struct {
 	// MaxSeries is the number of series at which outputs are cut. 0 means no limit.
 	MaxSeries int64
 	// Ranges is the number of series ranges that a merge of samples may process concurrently. The planner allows one per
-	// output, and the compactor lowers that to the job's share of its concurrency.
+	// output, and the compactor lowers that to its concurrency.
 	Ranges int
 	// InputMemory estimates the memory for the inputs that are open at once.
 	InputMemory int64
