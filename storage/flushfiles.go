@@ -8,11 +8,9 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"sync"
 
 	"github.com/oklog/ulid/v2"
 	promlabels "github.com/prometheus/prometheus/model/labels"
-	"golang.org/x/sync/errgroup"
 
 	"herringbone/internal/instrument"
 	"herringbone/internal/work"
@@ -24,79 +22,108 @@ import (
 )
 
 const (
-	// smallTenantSeries is up to how many series of a tenant files are written side by side with those of others: each waits
-	// longer for the disk than it takes to fill.
-	smallTenantSeries = 1000
-	// smallTenantConcurrency is how many such tenants are.
-	smallTenantConcurrency = 16
+	// filesInFlight is how many files a flush has in progress. Options.FlushWorkers of them are being encoded or verified. The
+	// others wait for their upload or fsync, and hold only small buffers.
+	filesInFlight = 16
 	// collectEarlyFrom is the size of a generation whose flush is worth additional garbage collections.
 	collectEarlyFrom = 128 << 20
 )
 
-// writeFiles returns the files written so far also when it fails. It counts what is in them.
+// flushTask writes one partition of a tenant, or its exemplars.
+type flushTask struct {
+	tenant    *head.Tenant
+	partition *partition // nil for the exemplars.
+	options   block.Options
+	fieldSet  int64
+
+	files   []manifest.File // Also after an error.
+	counted samplesByDay
+}
+
+func (t *flushTask) seriesCount() int {
+	if t.partition == nil {
+		return 0
+	}
+	return len(t.partition.series)
+}
+
+// writeFiles returns the files written so far also when it fails, in the order of their tenants and partitions. It counts what is
+// in them.
 func (s *Store) writeFiles(ctx context.Context, g *generation, counted *samplesByDay) (files []manifest.File, err error) {
 	if g.Bytes() >= collectEarlyFrom {
 		stop := work.FlushHeadroom.Enforce()
 		defer stop()
 	}
-	var small []*head.Tenant
+	var tasks []*flushTask
 	for _, m := range g.Tenants() {
-		if len(m.All()) <= smallTenantSeries {
-			small = append(small, m)
-			continue
-		}
-		some, err := s.writeTenant(ctx, m, counted)
-		files = append(files, some...)
+		some, err := s.flushTasks(ctx, m)
 		if err != nil {
-			return files, err
+			return nil, err
 		}
+		tasks = append(tasks, some...)
 	}
-	var mu sync.Mutex // Guards files and counted.
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(smallTenantConcurrency)
-	for _, m := range small {
-		group.Go(func() error {
-			var own samplesByDay
-			some, err := s.writeTenant(ctx, m, &own)
-			mu.Lock()
-			defer mu.Unlock()
-			files = append(files, some...)
-			counted.merge(&own)
-			return err
-		})
+	// The largest partition determines how long the flush takes, so it starts first.
+	queue := slices.SortedStableFunc(slices.Values(tasks), func(a, b *flushTask) int { return b.seriesCount() - a.seriesCount() })
+	err = work.EachWaiting(ctx, s.opts.flushWorkers(), filesInFlight, len(queue), func(ctx context.Context, i int) error {
+		return s.writeTask(ctx, queue[i])
+	})
+	for _, t := range tasks {
+		files = append(files, t.files...)
+		counted.merge(&t.counted)
 	}
-	err = group.Wait() // Before files is read.
 	return files, err
 }
 
-// writeTenant is writeFiles for one tenant.
-func (s *Store) writeTenant(ctx context.Context, m *head.Tenant, counted *samplesByDay) (files []manifest.File, err error) {
-	spellings := s.catalog.Snapshot().Spellings(m.ID)
+// flushTasks divides a tenant's memory into files. It registers their Iceberg fields, so that the tasks need no commit.
+func (s *Store) flushTasks(ctx context.Context, m *head.Tenant) (tasks []*flushTask, err error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
 	partitions, total := s.partitions(m), 0
 	for _, p := range partitions {
 		total += len(p.series)
 	}
-	for _, p := range partitions {
-		if err := ctx.Err(); err != nil {
-			return files, err
-		}
-		// The small partitions of a large tenant add little to its size, so they are not worth extra CPU time.
-		o := block.LevelOptions(0).ForSeries(max(len(p.series), total/len(partitions)))
-		o.Spellings, o.BlockSeries = spellings, cmp.Or(s.opts.BlockSeries, block.DefaultBlockSeries)
-		f, err := s.writePartition(ctx, m.ID, p, o, counted)
+	snapshot, iceberg := s.catalog.Snapshot(), s.Iceberg(m.ID)
+	spellings, fields := snapshot.Spellings(m.ID), snapshot.Fields(m.ID)
+	if iceberg {
+		names, _ := labelNames(partitions...)
+		fields, err = fields.Register(ctx, s.catalog, m.ID, names)
 		if err != nil {
-			return files, fmt.Errorf("write partition %q of %v: %w", p.key, p.unit, err)
-		}
-		if f != nil {
-			files = append(files, *f)
+			return nil, err
 		}
 	}
-	exemplars, err := s.writeExemplars(ctx, m)
-	files = append(files, exemplars...)
+	for _, p := range partitions {
+		// The small partitions of a large tenant add little to its size, so they are not worth extra CPU time.
+		t := &flushTask{tenant: m, partition: &p, options: block.LevelOptions(0).ForSeries(max(len(p.series), total/len(partitions)))}
+		t.options.Spellings, t.options.BlockSeries = spellings, cmp.Or(s.opts.BlockSeries, block.DefaultBlockSeries)
+		if iceberg {
+			t.options.Iceberg, t.options.Fields, t.fieldSet = true, fields.List(), fields.Set()
+		}
+		tasks = append(tasks, t)
+	}
+	return append(tasks, &flushTask{tenant: m}), nil
+}
+
+func (s *Store) writeTask(ctx context.Context, t *flushTask) (err error) {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if t.partition == nil {
+		t.files, err = s.writeExemplars(ctx, t.tenant)
+		if err != nil {
+			return fmt.Errorf("write exemplars: %w", err)
+		}
+		return nil
+	}
+	f, err := s.writePartition(ctx, t.tenant.ID, *t.partition, t.options, &t.counted)
 	if err != nil {
-		return files, fmt.Errorf("write exemplars: %w", err)
+		return fmt.Errorf("write partition %q of %v: %w", t.partition.key, t.partition.unit, err)
 	}
-	return files, nil
+	if f != nil {
+		f.FieldSet = t.fieldSet
+		t.files = []manifest.File{*f}
+	}
+	return nil
 }
 
 // writeExemplars writes a memory's exemplars, one file a day, or a larger unit as
@@ -135,6 +162,7 @@ func (s *Store) writeExemplars(ctx context.Context, m *head.Tenant) ([]manifest.
 	}
 	var files []manifest.File
 	for i, list := range byUnit {
+		byUnit[i] = nil // Not held during the upload, while other tenants' exemplars are read.
 		slices.SortFunc(list, func(a, b series.ExemplarSeries) int { return series.Compare(a.Labels, b.Labels) })
 		f, err := s.writeObject(ctx, m.ID, partition{unit: units[i]}, manifest.Exemplars, func(w io.Writer) (block.Meta, error) {
 			return block.WriteExemplars(w, list, block.Options{Flushed: true, CatalogVersion: s.catalog.Snapshot().Version()})
@@ -171,18 +199,10 @@ func (s *Store) paceFlush(ctx context.Context, pace *work.Pace) error {
 // writePartition writes one level-0 file. It returns nil if there was nothing to
 // write.
 func (s *Store) writePartition(ctx context.Context, t series.Tenant, p partition, o block.Options, counted *samplesByDay) (*manifest.File, error) {
-	names, labelCount := labelNames(p.series)
+	names, labelCount := labelNames(p)
 	o.Labels, o.Writer = names, s.opts.Node
 	o.CatalogVersion, o.Flushed = s.catalog.Snapshot().Version(), true
-	var fieldSet int64
-	if s.Iceberg(t) {
-		fields, err := s.catalog.Snapshot().Fields(t).Register(ctx, s.catalog, t, o.Labels)
-		if err != nil {
-			return nil, err
-		}
-		o.Iceberg, o.Fields, fieldSet = true, fields.List(), fields.Set()
-	}
-	f, err := s.writeObject(ctx, t, p, manifest.Samples, func(w io.Writer) (block.Meta, error) {
+	return s.writeObject(ctx, t, p, manifest.Samples, func(w io.Writer) (block.Meta, error) {
 		bw, err := block.NewWriter(w, o)
 		if err != nil {
 			return block.Meta{}, err
@@ -207,10 +227,6 @@ func (s *Store) writePartition(ctx context.Context, t series.Tenant, p partition
 		}
 		return bw.Close()
 	})
-	if f != nil {
-		f.FieldSet = fieldSet
-	}
-	return f, err
 }
 
 // writeObject makes one object, filled by fill, and describes it.
@@ -240,11 +256,13 @@ func (s *Store) writeObject(ctx context.Context, t series.Tenant, p partition, k
 		MinName: meta.MinName, MaxName: meta.MaxName,
 		Writer: s.opts.Node, Created: s.now().UnixMilli(),
 	}
-	if err = w.Commit(); err == nil {
+	err = work.Wait(ctx, w.Commit)
+	if err == nil {
 		err = s.reopen(ctx, f)
 	}
 	if err != nil { // After a failed commit it may have its name already.
-		return nil, errors.Join(fmt.Errorf("commit object %s: %w", name, err), s.bucket.Delete(context.WithoutCancel(ctx), name))
+		deleted := work.Wait(ctx, func() error { return s.bucket.Delete(context.WithoutCancel(ctx), name) })
+		return nil, errors.Join(fmt.Errorf("commit object %s: %w", name, err), deleted)
 	}
 	return f, nil
 }
@@ -270,13 +288,15 @@ func (s *Store) reopen(ctx context.Context, f *manifest.File) error {
 	return errors.Join(err, o.Close())
 }
 
-// labelNames returns the label names of the series, the most used first, and the number of labels of all series together.
-func labelNames(list []*head.Chunks) (names []string, count int) {
+// labelNames returns the label names of the partitions' series, the most used first, and the number of labels of all series together.
+func labelNames(partitions ...partition) (names []string, count int) {
 	names = block.LabelsByUse(func(yield func(promlabels.Labels) bool) {
-		for _, ms := range list {
-			count += ms.Labels().Len()
-			if !yield(ms.Labels()) {
-				return
+		for _, p := range partitions {
+			for _, ms := range p.series {
+				count += ms.Labels().Len()
+				if !yield(ms.Labels()) {
+					return
+				}
 			}
 		}
 	})

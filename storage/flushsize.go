@@ -11,11 +11,18 @@ const (
 	bufferedBytes = 420
 	// loggedBytes is its size in the WAL of that generation.
 	loggedBytes = 800
+	// workerBytes is what each flush worker after the first adds to the peak, for the index of the smaller file that it has open.
+	workerBytes = 55
 )
+
+// maxFlushWorkers is enough to write all other partitions while the largest one, with 42% of the series, is written.
+const maxFlushWorkers = 3
+
+func (o Options) flushWorkers() int { return min(max(o.FlushWorkers, 1), maxFlushWorkers) }
 
 // SeriesCapacity is about how many series MemoryBytes is enough for at four flushes per hour; 0 if there is no bound.
 func (o Options) SeriesCapacity() int64 {
-	return o.MemoryBytes / (knownBytes + int64(1+o.MaxFrozen)*bufferedBytes)
+	return o.MemoryBytes / (knownBytes + int64(1+o.MaxFrozen)*bufferedBytes + int64(o.flushWorkers()-1)*workerBytes)
 }
 
 // LogBytesFor returns the MaxLogBytes that so many series need for at most four flushes per hour.

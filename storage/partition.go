@@ -32,6 +32,9 @@ const (
 	maxOldFiles = 256
 )
 
+// smallTenantSeries is the number of series up to which a tenant has one partition by default.
+const smallTenantSeries = 1000
+
 // keyed is what a memory has of one partition key.
 type keyed struct {
 	key    string

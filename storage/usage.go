@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -87,13 +86,19 @@ func (c *samplesByDay) endRun() {
 	c.run.n = 0
 }
 
-// merge adds what another one has counted, of other tenants.
+// merge adds what another one has counted. That one must not be used afterwards.
 func (c *samplesByDay) merge(o *samplesByDay) {
 	o.endRun()
 	if c.days == nil {
 		c.days = map[tenantDay]*usage.Day{}
 	}
-	maps.Copy(c.days, o.days)
+	for at, d := range o.days {
+		if own := c.days[at]; own != nil {
+			own.Add(d)
+		} else {
+			c.days[at] = d
+		}
+	}
 }
 
 func (c *samplesByDay) list() []usage.Day {

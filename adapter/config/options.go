@@ -103,6 +103,7 @@ func (s StorageConfig) Options(dir string, limit int64) storage.Options {
 	if s.Memory == 0 {
 		o.MemoryBytes = int64(storageShare * float64(limit))
 	}
+	o.FlushWorkers = backgroundWorkers(limit)
 	o.MaxLogBytes = int64(s.MaxLog)
 	o.SeriesIdle = time.Duration(s.SeriesIdle)
 	o.FlushInterval = time.Duration(s.FlushInterval)

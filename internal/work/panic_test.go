@@ -22,7 +22,7 @@ func TestPanicKeepsItsStack(t *testing.T) {
 		"Run":    func() { Run(2, func() {}, faultyWorker) },
 		"nested": func() { EachPart(2, func(int) { EachPart(2, faultyWorker) }) },
 		"EachWaiting": func() {
-			EachWaiting(t.Context(), 2, 2, func(_ context.Context, i int) error {
+			EachWaiting(t.Context(), Cores(), 2, 2, func(_ context.Context, i int) error {
 				faultyWorker(i)
 				return nil
 			})

@@ -6,12 +6,12 @@ import (
 	"sync/atomic"
 )
 
-// EachWaiting is EachOf for calls that also wait for the network, which they do inside Wait. Up to limit calls are in progress
-// at a time, but no more of them compute than there are cores. If nothing waits, it therefore costs what EachOf does.
+// EachWaiting is EachWith for calls that also wait for the network or a disk, which they do inside Wait. Up to limit calls are in
+// progress at a time, but no more than cores of them compute. If nothing waits, it therefore costs what EachWith does.
 //
 // Outside Wait, a call must not block on anything that a waiting call holds. That call needs a core to continue.
-func EachWaiting(ctx context.Context, limit, n int, fn func(ctx context.Context, i int) error) error {
-	cores := min(Cores(), limit, n)
+func EachWaiting(ctx context.Context, cores, limit, n int, fn func(ctx context.Context, i int) error) error {
+	cores = min(cores, limit, n)
 	p := &waitingPool{ctx: ctx, fn: fn, errs: make([]error, n), cores: make(chan struct{}, cores)}
 	p.spare.Store(int64(limit - cores))
 	for range cores - 1 {

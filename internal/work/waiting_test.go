@@ -16,7 +16,7 @@ func TestEachWaitingBoundsWaitingAndComputing(t *testing.T) {
 		var waiting, computing, done atomic.Int64
 		network, processor := make(chan struct{}), make(chan struct{})
 		go func() {
-			err := EachWaiting(t.Context(), limit, 3*limit, func(ctx context.Context, _ int) error {
+			err := EachWaiting(t.Context(), Cores(), limit, 3*limit, func(ctx context.Context, _ int) error {
 				defer done.Add(1)
 				err := Wait(ctx, func() error {
 					waiting.Add(1)
@@ -51,7 +51,7 @@ func TestEachWaitingBoundsWaitingAndComputing(t *testing.T) {
 func TestEachWaitingReturnsErrorsAndPanics(t *testing.T) {
 	failure := errors.New("failure")
 	run := func(fail func() error) error {
-		return EachWaiting(t.Context(), 10, 100, func(ctx context.Context, i int) error {
+		return EachWaiting(t.Context(), Cores(), 10, 100, func(ctx context.Context, i int) error {
 			return Wait(ctx, func() error {
 				if i == 50 {
 					return fail()

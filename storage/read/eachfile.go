@@ -20,7 +20,7 @@ import (
 // use the context that it gets: while it waits for an object store, other files are searched. See work.EachWaiting.
 func (f *FileCache) EachFile(ctx context.Context, files []*manifest.File, fn func(ctx context.Context, i int) error) error {
 	parsing := semaphore.NewWeighted(2 * largeIndexBytes)
-	return work.EachWaiting(ctx, f.concurrency(ctx), len(files), func(ctx context.Context, i int) error {
+	return work.EachWaiting(ctx, work.Cores(), f.concurrency(ctx), len(files), func(ctx context.Context, i int) error {
 		n, err := f.wholeIndexBytes(ctx, files[i])
 		if err != nil {
 			return err
