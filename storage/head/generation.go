@@ -214,10 +214,6 @@ var ErrLeft = errors.New("series was removed from memory")
 func (m *Tenant) Define(list []*Series) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.defineLocked(list)
-}
-
-func (m *Tenant) defineLocked(list []*Series) error {
 	made, err := m.makeSeries(list)
 	if err != nil {
 		for _, s := range made {
@@ -240,10 +236,11 @@ func (m *Chunks) Announced() bool { return m.flags.Load()&flagAnnounced != 0 }
 // Announce is Define for series that this process will refer to in the log. announce is called
 // with those that are not Announced, also if other nodes have defined them, and has to put their
 // definitions there. After an error they are not.
+//
+// No lock is held meanwhile, because after a flush every write of the tenant comes here. A series counts as announced only once its
+// definition is in the log, so a second writer either finds it there or logs it again. Readers ignore repeated definitions.
 func (m *Tenant) Announce(list []*Series, announce func([]*Chunks) error) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if err := m.defineLocked(list); err != nil {
+	if err := m.Define(list); err != nil {
 		return err
 	}
 	var news []*Chunks

@@ -40,11 +40,17 @@ func (t *Index) purge(before int64) (removed int) {
 // leaveSilent takes silent series out of everything but the label index, and returns
 // what is to be taken out of that: queries need not wait for it.
 func (t *Index) leaveSilent(before int64) (deleted map[promstorage.SeriesRef]struct{}, affected map[promlabels.Label]struct{}) {
-	t.indexing.Lock()
-	defer t.indexing.Unlock()
-	t.indexLocked() // What leaves from now on is not indexed any more.
+	t.purging.Lock()
+	defer t.purging.Unlock()
+	t.mu.Lock()
+	end := t.nextID
+	t.mu.Unlock()
+	t.indexAll() // Only indexed series may leave. A newer one could be indexed after it has left, and stay there.
 	deleted, affected = map[promstorage.SeriesRef]struct{}{}, map[promlabels.Label]struct{}{}
-	t.byID.All(func(_ uint64, s *Series) bool {
+	t.byID.All(func(id uint64, s *Series) bool {
+		if id >= end {
+			return false
+		}
 		if s.leave(before) || (s.isHistory() || s.ID < t.forgotten.Load()) && s.leave(math.MaxInt64) {
 			t.remove(s)
 			deleted[posting(s.ID)] = struct{}{}

@@ -120,7 +120,8 @@ type Index struct {
 	// The limits of a live series apply to active, so that an import cannot use them up.
 	active, withHistory counts
 
-	indexing sync.Mutex // Held while the label index is changed.
+	purging  sync.Mutex // Held while series leave, so that Forget also waits for those that another purge is removing.
+	indexing sync.Mutex // Held while series are added to the label index.
 	postings *postings
 }
 
