@@ -383,7 +383,7 @@ type RulesConfig struct {
 	// Minimum time before a firing alert is sent to Alertmanagers again. Must be at least 1s.
 	ResendDelay Duration `yaml:"resend_delay" rare:"yes"`
 	// Maximum number of rules that are evaluated concurrently. A quarter as many can fill in or repair
-	// past evaluations in addition. Must be at least 1.
+	// past evaluations in addition. 0 means one per core, up to one per 512MiB of query.memory, and at least 16.
 	MaxConcurrency int `yaml:"max_concurrency" rare:"yes" reload:"no"`
 }
 
@@ -656,7 +656,7 @@ type QueryConfig struct {
 	MaxNodes int `yaml:"max_nodes" rare:"yes"`
 	// Maximum duration of a query, including time spent in the queue. Must be greater than 0.
 	Timeout Duration `yaml:"timeout"`
-	// Maximum number of concurrent queries.
+	// Maximum number of concurrent queries. 0 means two per core, up to one per 256MiB of query.memory, and at least 20.
 	MaxConcurrency int `yaml:"max_concurrency"`
 	// How far back an instant selector looks for the latest sample. Must be greater than 0.
 	LookbackDelta Duration `yaml:"lookback_delta"`
@@ -688,7 +688,8 @@ type QueryConfig struct {
 type SQLConfig struct {
 	// Enable SQL queries.
 	Enabled bool `yaml:"enabled" reload:"no"`
-	// Maximum number of concurrent SQL queries.
+	// Maximum number of concurrent SQL queries. 0 means one per 8 cores, as far as their workers fit in 10% of
+	// runtime.memory_limit, and at least 2. It means 2 if GOMEMLIMIT is set.
 	MaxConcurrency int `yaml:"max_concurrency" reload:"no"`
 	// Maximum number of queries waiting for a worker.
 	MaxQueue int `yaml:"max_queue" reload:"no" rare:"yes"`
@@ -804,8 +805,9 @@ type CollectionConfig struct {
 
 // ScrubConfig is the section scrub.
 type ScrubConfig struct {
-	// Maximum read throughput of scrubbing, per second. 0B disables scrubbing.
-	Rate Size `yaml:"rate"`
+	// Maximum read throughput of scrubbing, per second. 0B disables scrubbing. If unset, it is 8MiB, or as much
+	// as it takes to read all files in half of scrub.interval.
+	Rate *Size `yaml:"rate,omitempty"`
 	// How often each file is verified. Must be greater than 0.
 	Interval Duration `yaml:"interval" rare:"yes"`
 }

@@ -1,8 +1,13 @@
 package config
 
 import (
+	"cmp"
+
 	"herringbone/compactor"
 	"herringbone/internal/work"
+	"herringbone/promql"
+	"herringbone/sql/worker"
+	"herringbone/storage/budget"
 )
 
 // This file derives the defaults for concurrency from the machine. Each is bounded by memory as well as by cores, because a small
@@ -47,4 +52,37 @@ func (s CompactionConfig) addedBytes(limit int64) int64 {
 	}
 	jobs := min(int64(s.jobs(limit)), limit/memoryPerWorker)
 	return max(jobs-1, 0) * compactor.JobMemoryBytes
+}
+
+// Each core that query memory supports adds two query slots and one rule.
+const (
+	querySlotsPerCore = 2
+	leastRuleSlots    = 16
+)
+
+func queryCores(queryMemory int64) int {
+	return supported(1, queryMemory, querySlotsPerCore*budget.SlotMemory)
+}
+
+// Slots returns the effective query.max_concurrency, for the effective query.memory.
+func (q QueryConfig) Slots(queryMemory int64) int {
+	return cmp.Or(q.MaxConcurrency, max(promql.DefaultOptions().MaxConcurrency, querySlotsPerCore*queryCores(queryMemory)))
+}
+
+// Slots returns the effective rules.max_concurrency, for the effective query.memory.
+func (r RulesConfig) Slots(queryMemory int64) int {
+	return cmp.Or(r.MaxConcurrency, max(leastRuleSlots, queryCores(queryMemory)))
+}
+
+// A node has more than the usual SQL workers only as far as all of them fit in a tenth of its memory. That is a third of what SQL may
+// take, so they never reduce each other's sql.max_memory, and the Go limit falls only a little.
+const (
+	coresPerSQLWorker = 8
+	sqlWorkersDivisor = 10
+)
+
+// workers returns the effective sql.max_concurrency, for the memory limit of the node and its workers together.
+func (s SQLConfig) workers(limit int64) int {
+	one := worker.Options{Children: 1, MemoryBytes: int64(s.MaxMemory)}
+	return cmp.Or(s.MaxConcurrency, max(worker.Default().Children, supported(coresPerSQLWorker, limit/sqlWorkersDivisor, one.TakesBytes())))
 }

@@ -249,7 +249,6 @@ func defaultQueryConfig() QueryConfig {
 		MaxLength:           Size(o.MaxLength),
 		MaxNodes:            o.MaxNodes,
 		Timeout:             Duration(o.Timeout),
-		MaxConcurrency:      o.MaxConcurrency,
 		LookbackDelta:       Duration(o.LookbackDelta),
 		MaxSourceResolution: "exact",
 		Columnar:            o.Columnar,
@@ -278,7 +277,7 @@ func (q QueryConfig) Options() promql.Options {
 	o.MaxSamples = q.MaxSamples
 	o.MaxLength, o.MaxNodes = int(q.MaxLength), q.MaxNodes
 	o.Timeout = time.Duration(q.Timeout)
-	o.MaxConcurrency = q.MaxConcurrency
+	o.MaxConcurrency = q.Slots(0)
 	o.LookbackDelta = time.Duration(q.LookbackDelta)
 	o.MaxSourceResolution = q.MaxSourceResolution
 	o.Columnar = q.Columnar
@@ -315,8 +314,16 @@ func defaultCollectionConfig() CollectionConfig {
 }
 
 func defaultScrubConfig() ScrubConfig {
-	o := compactor.DefaultOptions()
-	return ScrubConfig{Rate: Size(o.Scrub.BytesPerSecond), Interval: Duration(o.Scrub.Interval)}
+	return ScrubConfig{Interval: Duration(scrub.DefaultSchedule().Interval)}
+}
+
+func (s ScrubConfig) schedule() scrub.Schedule {
+	o := scrub.DefaultSchedule()
+	o.Interval = time.Duration(s.Interval)
+	if s.Rate != nil {
+		o.BytesPerSecond, o.FollowsSize = int64(*s.Rate), false
+	}
+	return o
 }
 
 // CompactorOptions are the compactor's, without what it works on, in a process that may use
@@ -339,7 +346,7 @@ func (c Config) CompactorOptions(limit int64) (compactor.Options, error) {
 		MaxShare: c.Collection.MaxShare, MinFiles: c.Collection.MinFiles, IcebergHold: time.Duration(c.Iceberg.Hold),
 	}
 	o.Orphans = gc.OrphanOptions{Interval: time.Duration(c.Collection.OrphanInterval), Age: time.Duration(c.Collection.OrphanAge)}
-	o.Scrub = scrub.Schedule{BytesPerSecond: int64(c.Scrub.Rate), Interval: time.Duration(c.Scrub.Interval)}
+	o.Scrub = c.Scrub.schedule()
 	o.Node = c.Storage.Options("data", 0).Node
 	var err error
 	if o.Retention, err = c.Storage.retain(); err != nil {
@@ -551,9 +558,10 @@ func (c Config) collectionChecks() []check {
 }
 
 func (s ScrubConfig) checks() []check {
+	rate := Size(s.schedule().BytesPerSecond)
 	return []check{
-		{s.Rate >= 0, "scrub.rate", "0 or more", s.Rate},
-		{s.Rate == 0 || s.Interval > 0, "scrub.interval", "greater than 0", s.Interval},
+		{rate >= 0, "scrub.rate", "0 or more", rate},
+		{rate == 0 || s.Interval > 0, "scrub.interval", "greater than 0", s.Interval},
 	}
 }
 
@@ -563,25 +571,24 @@ func isShare(f float64) bool { return f >= 0 && f <= 1 }
 func defaultSQLConfig() SQLConfig {
 	e, w := sql.DefaultOptions(), worker.Default()
 	return SQLConfig{
-		Enabled:        true,
-		MaxConcurrency: w.Children,
-		MaxQueue:       w.Queue,
-		Timeout:        Duration(e.Timeout),
-		MaxTimeout:     Duration(e.Longest),
-		MaxMemory:      Size(w.MemoryBytes),
-		MaxTemp:        Size(w.TempBytes),
-		MaxRows:        e.MaxRows,
-		MaxBytes:       Size(e.MaxBytes),
-		MaxFiles:       e.MaxFiles,
+		Enabled:    true,
+		MaxQueue:   w.Queue,
+		Timeout:    Duration(e.Timeout),
+		MaxTimeout: Duration(e.Longest),
+		MaxMemory:  Size(w.MemoryBytes),
+		MaxTemp:    Size(w.TempBytes),
+		MaxRows:    e.MaxRows,
+		MaxBytes:   Size(e.MaxBytes),
+		MaxFiles:   e.MaxFiles,
 	}
 }
 
 // Children are the pool's options, in the data directory dir. unconfined runs SQL
-// where the kernel cannot confine its processes.
-func (s SQLConfig) Children(dir string, unconfined bool) worker.Options {
+// where the kernel cannot confine its processes. limit is the memory of the node and its workers together.
+func (s SQLConfig) Children(dir string, unconfined bool, limit int64) worker.Options {
 	o := worker.Default()
 	o.Dir = filepath.Join(dir, "sql")
-	o.Children, o.Queue = s.MaxConcurrency, s.MaxQueue
+	o.Children, o.Queue = s.workers(limit), s.MaxQueue
 	o.MemoryBytes, o.TempBytes = int64(s.MaxMemory), int64(s.MaxTemp)
 	o.Threads = s.Threads
 	// The last resort if a query escapes its deadline: all its threads for all its time.
@@ -600,7 +607,7 @@ func (s SQLConfig) Options() sql.EngineOptions {
 
 func (s SQLConfig) checks() []check {
 	return []check{
-		{s.MaxConcurrency >= 1, "sql.max_concurrency", "at least 1", s.MaxConcurrency},
+		{s.MaxConcurrency >= 0, "sql.max_concurrency", "0 or more", s.MaxConcurrency},
 		{s.MaxQueue >= 0, "sql.max_queue", "0 or more", s.MaxQueue},
 		{s.Timeout > 0, "sql.timeout", "greater than 0", s.Timeout},
 		{s.MaxTimeout >= s.Timeout, "sql.max_timeout", "at least sql.timeout", s.MaxTimeout},

@@ -25,7 +25,7 @@ func defaultGlobalConfig() GlobalConfig {
 
 func defaultRulesConfig() RulesConfig {
 	return RulesConfig{
-		Tenant: string(series.DefaultTenant), TenantLabel: "tenant", MaxCatchUp: Duration(time.Hour), ResendDelay: Duration(time.Minute), MaxConcurrency: 16,
+		Tenant: string(series.DefaultTenant), TenantLabel: "tenant", MaxCatchUp: Duration(time.Hour), ResendDelay: Duration(time.Minute),
 		MaxWait: Duration(5 * time.Minute), SenderLabels: []string{"cluster", "prometheus", "job"}, Repair: true,
 	}
 }
@@ -40,7 +40,7 @@ func (c Config) ruleChecks() []check {
 		{c.Rules.MaxCatchUp >= 0, "rules.max_catch_up", "0s or more", c.Rules.MaxCatchUp},
 		{c.Rules.MaxWait >= 0, "rules.max_wait", "0s or more", c.Rules.MaxWait},
 		{c.Rules.ResendDelay >= Duration(time.Second), "rules.resend_delay", "at least 1s", c.Rules.ResendDelay},
-		{c.Rules.MaxConcurrency >= 1, "rules.max_concurrency", "at least 1", c.Rules.MaxConcurrency},
+		{c.Rules.MaxConcurrency >= 0, "rules.max_concurrency", "0 or more", c.Rules.MaxConcurrency},
 	}
 	for name := range c.Global.ExternalLabels {
 		list = append(list, check{model.UTF8Validation.IsValidLabelName(name), "a name in global.external_labels", "a label name", name})

@@ -136,7 +136,7 @@ func (q QueryConfig) checks() []check {
 		{q.MaxNodes >= 0, "query.max_nodes", "0 or more", q.MaxNodes},
 		{q.SplitMinSamples >= 0, "query.split_min_samples", "0 or more", q.SplitMinSamples},
 		{q.Timeout > 0, "query.timeout", "greater than 0", q.Timeout},
-		{q.MaxConcurrency > 0, "query.max_concurrency", "greater than 0", q.MaxConcurrency},
+		{q.MaxConcurrency >= 0, "query.max_concurrency", "0 or more", q.MaxConcurrency},
 		{q.LookbackDelta > 0, "query.lookback_delta", "greater than 0", q.LookbackDelta},
 		{q.ReadMaxSamples > 0, "query.remote_read_max_samples", "greater than 0", q.ReadMaxSamples},
 		{q.ReadMaxConcurrent > 0, "query.remote_read_max_concurrency", "greater than 0", q.ReadMaxConcurrent},

@@ -21,8 +21,7 @@ func (n *node) automaticValues(c config.Config) (map[string]string, error) {
 	query, queryErr := queryMemorySize(c)
 	results, resultsErr := resultsMemory(c.Query)
 	queue, queueErr := defaultWALLimit(n.options.DataDir)
-	sqlBytes, sqlErr := SQLMemory(c)
-	workers := c.SQL.Children("", false).Within(sqlBytes)
+	workers := sqlWorkers(c, process, "", false)
 	values := map[string]string{
 		"storage.memory":                   human.Bytes(store.MemoryBytes),
 		"storage.memory_per_generation":    fmt.Sprintf("%s plus %s per series", human.Bytes(store.GenerationBytes), human.Bytes(store.GenerationBytesPerSeries)),
@@ -36,6 +35,9 @@ func (n *node) automaticValues(c config.Config) (map[string]string, error) {
 		"forward.max_queue":                human.Bytes(queue),
 		"query.memory":                     human.Bytes(query),
 		"query.results_memory":             human.Bytes(results),
+		"query.max_concurrency":            fmt.Sprint(c.Query.Slots(query)),
+		"rules.max_concurrency":            fmt.Sprint(c.Rules.Slots(query)),
+		"sql.max_concurrency":              fmt.Sprint(workers.Children),
 		"sql.threads":                      fmt.Sprint(workers.ThreadsFor(workers.MemoryBytes)),
 		"runtime.memory_limit":             human.Bytes(process),
 	}
@@ -46,7 +48,7 @@ func (n *node) automaticValues(c config.Config) (map[string]string, error) {
 	if size, err := datadir.TenthOfDisk(cmp.Or(c.Cache.Dir, filepath.Join(n.options.DataDir, "cache"))); err == nil { // Only object storage has one.
 		values["cache.size"] = human.Bytes(size)
 	}
-	return values, errors.Join(limitErr, processErr, storeErr, queryErr, resultsErr, queueErr, sqlErr)
+	return values, errors.Join(limitErr, processErr, storeErr, queryErr, resultsErr, queueErr)
 }
 
 // effectiveConfig returns c as YAML. Automatic values are comments, so that the text is still an equivalent configuration file.

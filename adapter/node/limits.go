@@ -9,6 +9,7 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 
 	"herringbone/adapter/config"
+	"herringbone/sql/worker"
 )
 
 // Go's soft limit is nine tenths of the container's or machine's memory, but leaves at
@@ -43,17 +44,25 @@ func setMemoryLimit(c config.Config) error {
 	return nil
 }
 
-// SQLMemory is what the processes of SQL may take together; 0 if there are none.
-func SQLMemory(c config.Config) (int64, error) {
-	all, err := processLimit(c)
-	return sqlMemory(c, all), err
+// sqlWorkers returns the options of SQL's processes, within their share of all memory.
+func sqlWorkers(c config.Config, all int64, dir string, unconfined bool) worker.Options {
+	return c.SQL.Children(dir, unconfined, sqlSizingLimit(all)).Within(sqlMemory(c, all))
 }
 
+// sqlMemory is what the processes of SQL may take together; 0 if there are none.
 func sqlMemory(c config.Config, all int64) int64 {
 	if !c.SQL.Enabled || !c.Roles.Has(config.Query) {
 		return 0
 	}
-	return min(c.SQL.Children("", false).TakesBytes(), int64(sqlShare*float64(all)))
+	return min(c.SQL.Children("", false, sqlSizingLimit(all)).TakesBytes(), int64(sqlShare*float64(all)))
+}
+
+// sqlSizingLimit is the memory that the number of SQL workers follows. It is 0 with GOMEMLIMIT, which would leave no room for more.
+func sqlSizingLimit(all int64) int64 {
+	if os.Getenv("GOMEMLIMIT") != "" {
+		return 0
+	}
+	return all
 }
 
 // processLimit is the memory of the node and SQL's processes together.

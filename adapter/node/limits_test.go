@@ -65,11 +65,8 @@ func TestSQLMemory(t *testing.T) {
 	for _, all := range []config.Size{64 << 20, 921 << 20, 16 << 30} {
 		c := config.Default()
 		c.Runtime.MemoryLimit = all
-		ours, err := SQLMemory(c)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if wanted := c.SQL.Children("", false).TakesBytes(); ours != wanted && ours != int64(sqlShare*float64(all)) || ours > wanted {
+		ours := sqlMemory(c, int64(all))
+		if wanted := c.SQL.Children("", false, int64(all)).TakesBytes(); ours != wanted && ours != int64(sqlShare*float64(all)) || ours > wanted {
 			t.Errorf("of %v, SQL has %d bytes, and would take %d", all, ours, wanted)
 		}
 		if err := TuneRuntime(c); err != nil {

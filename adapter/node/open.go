@@ -252,11 +252,11 @@ func (n *node) openSQL() (http.Handler, func(context.Context) error, error) {
 	} else if err != nil {
 		n.log.Warn("SQL worker processes are running without a sandbox because --sql.allow-without-landlock is set", "err", err)
 	}
-	memory, err := SQLMemory(n.cfg)
+	memory, err := processLimit(n.cfg)
 	if err != nil {
 		return nil, nil, fmt.Errorf("open SQL: %w", err)
 	}
-	pool, err := worker.NewPool(n.cfg.SQL.Children(n.dir.Objects.SQLDir, n.options.SQLWithoutLandlock).Within(memory), n.registry, n.log)
+	pool, err := worker.NewPool(sqlWorkers(n.cfg, memory, n.dir.Objects.SQLDir, n.options.SQLWithoutLandlock), n.registry, n.log)
 	if err != nil {
 		return nil, nil, fmt.Errorf("open SQL: %w", err)
 	}

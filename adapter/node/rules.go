@@ -60,7 +60,7 @@ func (n *node) openRules() error {
 		return err
 	}
 	o := rules.Options{
-		Catalog: n.dir.Catalog, Aggregates: n.store, MaxConcurrency: n.cfg.Rules.MaxConcurrency, Registerer: n.registry, Logger: n.log,
+		Catalog: n.dir.Catalog, Aggregates: n.store, MaxConcurrency: n.cfg.Rules.Slots(n.queryMemory.Size()), Registerer: n.registry, Logger: n.log,
 		Node: n.dir.Node, Cluster: n.cfg.Cluster.Replicas > 1, Zone: n.cfg.Cluster.Zone,
 		Engine:  func() runner.QueryFunc { return n.promql.Load().Evaluate },
 		Explain: func() reason.Func { return n.promql.Load().ExplainEmpty },

@@ -160,7 +160,12 @@ func (n *node) openForwarder() (*forward.Forwarder, error) {
 // openQuery makes the handler of PromQL. show exposes its metrics instead of those of the previous handler.
 func (n *node) openQuery(c config.Config) (h http.Handler, show func(), err error) {
 	reg := prometheus.NewRegistry()
+	memory, err := queryMemorySize(c)
+	if err != nil {
+		return nil, nil, err
+	}
 	o := n.queryOptions(c)
+	o.MaxConcurrency = c.Query.Slots(memory)
 	o.Registerer, o.Changes = reg, n.store
 	o.Rules, o.EditableRules = n.rules.Handler(access.TenantIDs), n.options.AdminAPI || n.auth.Mode() == access.ByToken
 	if o.ResultsBytes, err = resultsMemory(c.Query); err != nil {

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"herringbone/storage/catalog"
 )
 
@@ -185,6 +187,9 @@ func (x *Scrubber) recheckQuarantined(ctx context.Context, walk *Walk) error {
 // scrubPass reads the files after the position of p, until the pass is complete or this node no longer leads.
 func (x *Scrubber) scrubPass(ctx context.Context, walk *Walk, p scrubProgress) error {
 	walk.after, walk.skipped = p.After, p.Skipped
+	if walk.limit != nil {
+		walk.limit.SetLimit(rate.Limit(x.opts.rateFor(x.catalog.Snapshot().All())))
+	}
 	x.metrics.scrubBegan(x.catalog.Snapshot(), p.After)
 	var saved time.Time
 	for x.opts.Leads() {
@@ -218,7 +223,7 @@ func (x *Scrubber) Scrub(ctx context.Context) error {
 	if err := x.catalog.Refresh(ctx); err != nil {
 		return fmt.Errorf("scrub: %w", err)
 	}
-	walk := NewWalk(x.opts.BytesPerSecond)
+	walk := NewWalk(x.opts.rateFor(x.catalog.Snapshot().All()))
 	x.metrics.scrubBegan(x.catalog.Snapshot(), "")
 	var errs []error
 	for {

@@ -23,11 +23,14 @@ import (
 // counted: the collector takes it before Go's memory limit is reached.
 
 const (
-	// reserveShare is the fraction of the budget, up to maxReserve, that is not in the large lane.
+	// reserveShare is the fraction of the budget, up to usualReserve, that is not in the large lane.
 	// Half of that reserve is for small reads, and a quarter each for rules and requests.
 	reserveShare = 4
-	maxReserve   = 512 << 20
-	// smallQueries and smallRules are how many reads and rules fit in their lanes at the largest size allowed there.
+	usualReserve = 512 << 20
+	// leastReserveShare applies to large budgets, which have more query slots by default: one per SlotMemory. Their lanes hold
+	// more queries of the same size, or small reads would have a slot and still wait behind large ones.
+	leastReserveShare = 10
+	// smallQueries and smallRules are how many reads and rules fit in the lanes of usualReserve at the largest size allowed there.
 	smallQueries = 32
 	smallRules   = 2
 )
@@ -82,10 +85,11 @@ func NewBudget(o BudgetOptions) (*Budget, error) {
 
 // divide shares the size out between the lanes.
 func (b *Budget) divide() {
-	reserve := min(b.opts.Size/reserveShare, maxReserve)
+	usual := min(b.opts.Size/reserveShare, usualReserve)
+	reserve := max(usual, b.opts.Size/leastReserveShare)
 	b.small.size, b.rules.size, b.requests.size = reserve/2, reserve/4, reserve/4
 	b.large.size = b.opts.Size - b.small.size - b.rules.size - b.requests.size
-	b.small.each, b.rules.each = b.small.size/smallQueries, b.rules.size/smallRules
+	b.small.each, b.rules.each = usual/2/smallQueries, usual/4/smallRules
 }
 
 // Resize changes BudgetOptions.Size. What queries hold stays theirs until
@@ -155,6 +159,9 @@ const DefaultWait = 10 * time.Second
 
 // MinMemory is the smallest budget: with less, hardly any query is answered.
 const MinMemory = 16 << 20
+
+// SlotMemory is how much of a large budget each concurrent query should have.
+const SlotMemory = 256 << 20
 
 // MemoryShare of Go's memory limit that queries get by default.
 const MemoryShare = 0.4

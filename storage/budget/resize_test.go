@@ -47,3 +47,16 @@ func TestResize(t *testing.T) {
 		mustGrow(t, b.Open(), 20*mib)
 	})
 }
+
+func TestEverySlotHasRoomForASmallRead(t *testing.T) {
+	for _, size := range []int64{MinMemory, 2 << 30, 5 << 30, 8 << 30, 300 << 30} {
+		b, err := NewBudget(BudgetOptions{Size: size})
+		if err != nil {
+			t.Fatal(err)
+		}
+		slots := max(smallQueries, size/SlotMemory)
+		if fit := b.small.size / b.small.each; fit < slots {
+			t.Errorf("a budget of %d MiB has room for %d small reads, want %d", size>>20, fit, slots)
+		}
+	}
+}

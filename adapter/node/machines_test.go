@@ -1,0 +1,94 @@
+package node
+
+import (
+	"runtime"
+	"testing"
+
+	"herringbone/adapter/config"
+)
+
+// machineDefaults are the settings that a node chooses on a machine.
+type machineDefaults struct {
+	queries, rules, sqlWorkers, jobs, flushWorkers int
+
+	goLimit, sqlPerQuery int64
+	budgets              map[string]int64 // In bytes. All but "sql" count towards goLimit.
+}
+
+func (d machineDefaults) total() (bytes int64) {
+	for _, b := range d.budgets {
+		bytes += b
+	}
+	return bytes
+}
+
+// defaultsOn leaves GOMAXPROCS set to cores.
+func defaultsOn(t *testing.T, c config.Config, cores int, memory int64) machineDefaults {
+	runtime.GOMAXPROCS(cores)
+	all := LimitOf(memory)
+	limit := all - sqlMemory(c, all)
+	store, query, workers := c.StorageOptions("", limit), c.DefaultQueryMemory(limit), sqlWorkers(c, all, "", false)
+	compaction, err := c.CompactorOptions(limit)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const relabellingShare = 0.03
+	return machineDefaults{
+		queries: c.Query.Slots(query), rules: c.Rules.Slots(query), sqlWorkers: workers.Children, jobs: compaction.Concurrency,
+		flushWorkers: store.FlushWorkers, goLimit: limit, sqlPerQuery: workers.MemoryBytes,
+		budgets: map[string]int64{
+			"storage": store.MemoryBytes, "queries": query, "compaction": compaction.MemoryBytes, "sql": all - limit,
+			"indexes": store.IndexCacheBytes, "pages": store.PageCacheBytes, "writes": c.RemoteWrite.Options(limit).MaxInFlightBytes,
+			"other caches": int64((resultsShare + relabellingShare) * float64(limit)),
+		},
+	}
+}
+
+func TestDefaultsFitEveryMachine(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
+	setOrUnset(t, "GOMEMLIMIT", "")
+	withoutQueries, largeSQL := config.Default(), config.Default()
+	withoutQueries.Roles, largeSQL.SQL.MaxMemory = []config.Role{config.Ingest, config.Compact}, 4<<30
+	for name, c := range map[string]config.Config{"defaults": config.Default(), "without queries": withoutQueries, "large SQL": largeSQL} {
+		for _, mib := range []int64{256, 512, 1 << 10, 2 << 10, 4 << 10, 8 << 10, 11 << 10, 16 << 10, 24 << 10, 64 << 10, 256 << 10, 512 << 10} {
+			least := defaultsOn(t, c, 1, mib<<20)
+			for _, cores := range []int{1, 2, 4, 8, 16, 32, 64, 128, 384} {
+				d := defaultsOn(t, c, cores, mib<<20)
+				fail := func(what string) { t.Errorf("%s on %d cores and %d MiB: %s: %+v", name, cores, mib, what, d) }
+				for use, bytes := range d.budgets {
+					if bytes > d.goLimit {
+						fail("the budget for " + use + " exceeds the limit")
+					}
+				}
+				// The budgets of a small node overlap, because they have minimums and are rarely all full.
+				if d.total() > max(LimitOf(mib<<20), least.total()) {
+					fail("the cores raise the sum of all budgets above the limit")
+				}
+				if d.sqlPerQuery < least.sqlPerQuery {
+					fail("each SQL query has less memory than on one core")
+				}
+				isSmall := cores <= 4 || mib <= 8<<10
+				if isSmall && (d.queries != 20 || d.rules != 16 || d.sqlWorkers > 2 || d.jobs != 1 || d.flushWorkers != 1) {
+					fail("a small machine has more concurrency")
+				}
+			}
+		}
+	}
+}
+
+func TestConcurrencyGrowsWithTheMachine(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
+	setOrUnset(t, "GOMEMLIMIT", "")
+	c := config.Default()
+	if d := defaultsOn(t, c, 64, 256<<30); d.queries != 128 || d.rules != 64 || d.sqlWorkers != 8 || d.jobs != 16 || d.flushWorkers < 3 {
+		t.Errorf("on 64 cores and 256 GiB: %+v", d)
+	}
+	setOrUnset(t, "GOMEMLIMIT", "230GiB")
+	if d := defaultsOn(t, c, 64, 256<<30); d.sqlWorkers != 2 {
+		t.Errorf("%d SQL workers use memory in addition to GOMEMLIMIT", d.sqlWorkers)
+	}
+	c.Query.MaxConcurrency, c.Rules.MaxConcurrency, c.SQL.MaxConcurrency = 3, 2, 1
+	if d := defaultsOn(t, c, 64, 256<<30); d.queries != 3 || d.rules != 2 || d.sqlWorkers != 1 {
+		t.Errorf("the settings are not used: %+v", d)
+	}
+}

@@ -1,0 +1,30 @@
+package scrub
+
+import (
+	"testing"
+	"time"
+)
+
+func TestRateFollowsTheSizeOfTheStore(t *testing.T) {
+	const fast = 1 << 30
+	for name, tt := range map[string]struct {
+		schedule Schedule
+		raised   bool
+	}{
+		"a small store":     {schedule: Schedule{BytesPerSecond: fast, Interval: time.Hour, FollowsSize: true}},
+		"a large store":     {schedule: Schedule{BytesPerSecond: fast, Interval: time.Nanosecond, FollowsSize: true}, raised: true},
+		"a configured rate": {schedule: Schedule{BytesPerSecond: fast, Interval: time.Nanosecond}},
+	} {
+		y := newTestNode(t, func(o *Options) { o.Schedule = tt.schedule })
+		files, walk := y.add(nil, nil), NewWalk(fast)
+		_, err := y.RunIfDue(t.Context(), walk)
+		y.must(err)
+		want := int64(fast)
+		if tt.raised {
+			want = int64(2 * float64(files[0].Size+files[1].Size) / tt.schedule.Interval.Seconds())
+		}
+		if got := int64(walk.limit.Limit()); got != want {
+			t.Errorf("%s: the pass read %d bytes per second, want %d", name, got, want)
+		}
+	}
+}
