@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -155,18 +154,16 @@ func printCapacity(cfg config.Config, stdout io.Writer) error {
 	if err != nil {
 		return err
 	}
-	o := cfg.StorageOptions("data", limit)
-	_, err = fmt.Fprintf(stdout, "Memory for series and unflushed samples: %s, enough for about %d active series with 10 labels each, as from Kubernetes at a 15s interval.\n"+
-		"WAL: that many series need a storage.max_log of %s, or the node flushes more than four times per hour.\n",
-		human.Bytes(o.MemoryBytes), o.SeriesCapacity(), human.Bytes(storage.LogBytesFor(o.SeriesCapacity())))
-	if err != nil || !cfg.Compaction.Enabled {
+	capacity, err := cfg.Capacity(limit)
+	if err != nil || capacity.LimitedBy == "" {
 		return err
 	}
-	compaction, err := cfg.CompactorOptions(limit)
-	if err != nil {
-		return err
+	text := fmt.Sprintf("Capacity: about %.2f million active series, as from Kubernetes at a 15s interval. The limit is %s: for more, %s.\n",
+		float64(capacity.Series)/1e6, capacity.LimitedBy, capacity.Remedy)
+	if cfg.Roles.Has(config.Ingest) {
+		text += fmt.Sprintf("WAL: that many series need a storage.max_log of %s, or the node flushes more than four times per hour.\n",
+			human.Bytes(storage.LogBytesFor(capacity.Series)))
 	}
-	idle, busy := compaction.SeriesCapacity(15 * time.Second)
-	_, err = fmt.Fprintf(stdout, "Compaction: each concurrent job keeps up with about %d active series at a 15s interval, or %d while all CPUs are busy.\n", idle, busy)
+	_, err = io.WriteString(stdout, text)
 	return err
 }

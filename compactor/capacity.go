@@ -1,6 +1,10 @@
 package compactor
 
-import "time"
+import (
+	"time"
+
+	"herringbone/internal/work"
+)
 
 // JobMemoryBytes is enough for one large job.
 const JobMemoryBytes = 256 << 20
@@ -11,11 +15,11 @@ const (
 	writesPerSample = 3
 )
 
-// SeriesCapacity estimates how many active series one job at a time keeps up with at a scrape interval: with a free core, and
-// while it is throttled in favour of other work.
-func (o Options) SeriesCapacity(scrapeInterval time.Duration) (idle, busy int64) {
-	perCore := float64(scrapeInterval / (writesPerSample * sampleMergeTime))
-	return int64(perCore * o.Duty), int64(perCore * min(o.Duty, o.DutyUnderLoad))
+// SeriesCapacity estimates how many active series compaction keeps up with at a scrape interval, while its jobs have free cores.
+func (o Options) SeriesCapacity(scrapeInterval time.Duration) int64 {
+	perJob := float64(scrapeInterval/(writesPerSample*sampleMergeTime)) * o.Duty
+	jobs := min(o.Concurrency, work.Cores(), int(max(o.MemoryBytes/JobMemoryBytes, 1)))
+	return int64(perJob * float64(jobs))
 }
 
 // MemoryBytes returns the memory of all jobs together.

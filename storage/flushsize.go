@@ -1,5 +1,7 @@
 package storage
 
+import "time"
+
 // This file relates the size of a flush to the number of series. Every flush writes the labels of all active series again, so
 // it should hold at least 15 minutes of samples.
 
@@ -23,6 +25,17 @@ func (o Options) flushWorkers() int { return min(max(o.FlushWorkers, 1), maxFlus
 // SeriesCapacity is about how many series MemoryBytes is enough for at four flushes per hour; 0 if there is no bound.
 func (o Options) SeriesCapacity() int64 {
 	return o.MemoryBytes / (knownBytes + int64(1+o.MaxFrozen)*bufferedBytes + int64(o.flushWorkers()-1)*workerBytes)
+}
+
+// FlushCapacity is about how many series flushes keep up with: each must end before the next generation is full.
+func (o Options) FlushCapacity() int64 {
+	const (
+		fillTime, cpuPerSeries = 18 * time.Minute, 45 * time.Microsecond
+		// These shares of a flush cannot be divided.
+		planning, largestPartition = 0.06, 0.42
+	)
+	elapsed := planning + (1-planning)*max(largestPartition, 1/float64(o.flushWorkers()))
+	return int64(float64(fillTime/cpuPerSeries) / elapsed)
 }
 
 // LogBytesFor returns the MaxLogBytes that so many series need for at most four flushes per hour.

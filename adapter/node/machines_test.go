@@ -92,3 +92,46 @@ func TestConcurrencyGrowsWithTheMachine(t *testing.T) {
 		t.Errorf("the settings are not used: %+v", d)
 	}
 }
+
+func TestMemoryIsTheLimitOfUsualMachines(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
+	setOrUnset(t, "GOMEMLIMIT", "")
+	c := config.Default()
+	for cores := 4; cores <= 64; cores++ {
+		for gibPerCore := 1; gibPerCore <= 3; gibPerCore++ {
+			got, err := c.Capacity(defaultsOn(t, c, cores, int64(cores*gibPerCore)<<30).goLimit)
+			if err != nil || got.LimitedBy != "memory" {
+				t.Errorf("%d cores with %d GiB each: got %+v and the error %v", cores, gibPerCore, got, err)
+			}
+		}
+	}
+}
+
+// The first cases are the table in docs/operating/capacity-planning.md.
+func TestCapacityIsTheLowestLimit(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
+	setOrUnset(t, "GOMEMLIMIT", "")
+	for _, tt := range []struct {
+		cores, gib int
+		roles      []config.Role
+		millions   int64
+		limitedBy  string
+	}{
+		{cores: 2, gib: 64, millions: 8, limitedBy: "CPU"},
+		{cores: 4, gib: 64, millions: 10, limitedBy: "compaction"},
+		{cores: 16, gib: 64, millions: 15, limitedBy: "memory"},
+		{cores: 16, gib: 128, millions: 30, limitedBy: "memory"},
+		{cores: 64, gib: 256, millions: 52, limitedBy: "flushing"},
+		{cores: 4, gib: 64, roles: []config.Role{config.Ingest, config.Query}, millions: 16, limitedBy: "CPU"},
+		{cores: 4, gib: 4, roles: []config.Role{config.Compact}, millions: 10, limitedBy: "compaction"},
+	} {
+		c := config.Default()
+		if tt.roles != nil {
+			c.Roles = tt.roles
+		}
+		got, err := c.Capacity(defaultsOn(t, c, tt.cores, int64(tt.gib)<<30).goLimit)
+		if err != nil || got.Series/1e6 != tt.millions || got.LimitedBy != tt.limitedBy {
+			t.Errorf("%+v: got %+v and the error %v", tt, got, err)
+		}
+	}
+}

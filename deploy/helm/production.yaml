@@ -7,6 +7,8 @@ insecure: null # Undoes insecure: true in an earlier values file.
 replicas: 3
 readers: 2
 readerDisruptionBudget: { maxUnavailable: 1 }
+# The default resources are for about 700,000 active series. For 3.5 million:
+# resources: { requests: { cpu: "2", memory: 16Gi }, limits: { memory: 16Gi } }
 secret: herringbone
 tokenSecret: herringbone-tokens
 tls:

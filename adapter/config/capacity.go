@@ -1,0 +1,43 @@
+package config
+
+import (
+	"math"
+	"time"
+
+	"herringbone/internal/work"
+)
+
+// Capacity estimates how many active series a node supports, for Kubernetes series at a 15-second interval.
+// docs/operating/capacity-planning.md has the same figures.
+type Capacity struct {
+	Series    int64
+	LimitedBy string // The lowest limit. It is empty if the node neither ingests nor compacts.
+	Remedy    string // How to raise that limit.
+}
+
+// seriesPerCore allows for ingestion and compaction, but not for queries.
+const seriesPerCore = 4_000_000
+
+// Capacity returns the lowest of the limits that apply to the node's roles, for a Go memory limit in bytes.
+func (c Config) Capacity(limit int64) (Capacity, error) {
+	lowest := Capacity{Series: math.MaxInt64}
+	consider := func(series int64, name, remedy string) {
+		if series < lowest.Series {
+			lowest = Capacity{series, name, remedy}
+		}
+	}
+	if c.Roles.Has(Ingest) {
+		o := c.StorageOptions("", limit)
+		consider(o.SeriesCapacity(), "memory", "add memory, or raise storage.memory")
+		consider(o.FlushCapacity(), "flushing", "add cores, up to 12, or add a shard")
+		consider(int64(work.Cores())*seriesPerCore, "CPU", "add cores")
+	}
+	if c.Compacts() {
+		o, err := c.CompactorOptions(limit)
+		if err != nil {
+			return Capacity{}, err
+		}
+		consider(o.SeriesCapacity(15*time.Second), "compaction", "add cores, or raise compaction.concurrency and compaction.memory")
+	}
+	return lowest, nil
+}
