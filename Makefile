@@ -459,12 +459,19 @@ bench-interfaces: server prometheus victoriametrics
 	PYTHONPATH=bench python3 -B -m unittest discover --quiet --start-directory bench/interfaces
 	PYTHONPATH=bench python3 -B bench/interfaces/main.py --binary bin/herringbone --prometheus $(PROMETHEUS) --victoria-metrics $(VICTORIAMETRICS) $(BENCHFLAGS)
 
-# Both of them at a small size, as part of make long-release unless TESTFLAGS selects tests. They fail if a request fails or a result differs.
+# The cores that each stage of a node could keep busy. BENCHFLAGS=--help lists the options.
+.PHONY: bench-parallelism
+bench-parallelism: server
+	@.ci/require python3
+	PYTHONPATH=bench python3 -B bench/parallelism/main.py --binary bin/herringbone $(BENCHFLAGS)
+
+# All three at a small size, as part of make long-release unless TESTFLAGS selects tests. They fail if a request fails or a result differs.
 .PHONY: test-python-benchmarks
 test-python-benchmarks:
 	store=$$(mktemp -d) && trap 'rm -rf "$$store"' EXIT && \
 		$(MAKE) bench-sql SQL_STORE="$$store" BENCHFLAGS='--scale=0.05 --repetitions=0 --protocols=postgres,flight'
 	$(MAKE) bench-interfaces BENCHFLAGS=--scale=0.4
+	$(MAKE) bench-parallelism BENCHFLAGS=--series=40000
 
 # Debian's python3 has the venv module, but it works only with the package python3-venv, which provides ensurepip.
 $(BENCH_SQL_PYTHON)/requirements.txt: bench/sql/requirements.txt
@@ -525,6 +532,7 @@ types: types-python adapter/page/node_modules/.package-lock.json
 types-python: $(CHECK_PYTHON)/requirements.txt
 	cd bench && $(CHECK_PYTHON)/bin/mypy --strict --cache-dir=/dev/null harness sql
 	cd bench && $(CHECK_PYTHON)/bin/mypy --strict --cache-dir=/dev/null harness interfaces
+	cd bench && $(CHECK_PYTHON)/bin/mypy --strict --cache-dir=/dev/null harness parallelism
 
 prometheus: $(PROMETHEUS)
 promtool: $(PROMTOOL)

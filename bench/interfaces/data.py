@@ -9,8 +9,9 @@ from itertools import accumulate
 from typing import NamedTuple
 
 from harness.protobuf import double, integer, message, string
+from harness.snappy import snappy
 from servers import Server
-from wire import Sample, snappy
+from wire import Sample
 
 Labels = tuple[tuple[str, str], ...]
 

@@ -10,9 +10,10 @@ from typing import Any
 from data import CPU, LATENCY, REQUESTS, SENSOR, DataSet
 from harness.protobuf import Message, integer, message, read_varint, string
 from harness.server import Params
+from harness.snappy import snappy
 from measure import ALONE, WITH_PROMETHEUS, WITH_VICTORIAMETRICS, Case
 from servers import VICTORIAMETRICS, Server
-from wire import snappy, unsnappy, xor_samples
+from wire import unsnappy, xor_samples
 
 Answer = Callable[[Server, bytes], object]
 

@@ -1,16 +1,11 @@
-"""Just enough of Snappy, Prometheus' chunks, Parquet and Arrow to write requests and check responses."""
+"""Just enough of Snappy, Prometheus' chunks, Parquet and Arrow to check responses."""
 
 import struct
 from collections.abc import Iterator
 
-from harness.protobuf import read_varint, unzigzag, varint
+from harness.protobuf import read_varint, unzigzag
 
 Sample = tuple[int, float]
-
-
-def snappy(data: bytes) -> bytes:
-    """Returns a valid Snappy block that consists of one literal."""
-    return varint(len(data)) + bytes([63 << 2]) + struct.pack("<I", len(data) - 1) + data
 
 
 def unsnappy(block: bytes) -> bytes:

@@ -23,10 +23,10 @@ from data import (
 )
 from formats import series_lines
 from harness.protobuf import double, fixed64, integer, message, string, varint, zigzag
+from harness.snappy import snappy
 from measure import ALL, ALONE, ROUNDS, WITH_PROMETHEUS, WITH_VICTORIAMETRICS, Case, node
 from reads import query_result
 from servers import HERRINGBONE, VICTORIAMETRICS, Server
-from wire import snappy
 
 Encoder = Callable[[Sequence[Series], int], bytes]
 """Encodes a request with one sample of each series, the one with the given index."""
