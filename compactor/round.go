@@ -34,6 +34,14 @@ type round struct {
 	goesFirst func(scope series.Tenant, j plan.Job) bool
 	// spareBytes is plan.State.SpareDiskBytes. Set by planned; nil: no limit.
 	spareBytes *int64
+	// isLimited reports whether a size limit covers a tenant. Set by planned; nil: none does.
+	isLimited func(series.Tenant) bool
+}
+
+// growsTowardsLimit reports whether a job adds aggregates beside its inputs, and they count towards a size limit.
+func (r round) growsTowardsLimit(j plan.Job) bool {
+	addsAggregates := j.Kind == plan.Downsample || j.Kind == plan.Merge && len(j.Rules) > 0
+	return addsAggregates && !j.DryRun && r.isLimited != nil && r.isLimited(j.Tenant)
 }
 
 // fitsOnDisk reports whether so many bytes fit beside the disk's reserve.
@@ -158,7 +166,7 @@ func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *manifes
 		return nil, nil, fmt.Errorf("plan: %w", err)
 	}
 	state, limits := c.planState(s, quarantined, constraints, at), constraints.Limits
-	r.spareBytes = state.SpareDiskBytes
+	r.spareBytes, r.isLimited = state.SpareDiskBytes, constraints.IsLimited
 	if len(limits) > 0 && !r.cleanAll {
 		urgent := s.MostFlushed() >= plan.UrgentFlushes
 		for scope := range limits {
@@ -245,14 +253,30 @@ func (c *Compactor) pick(jobs []plan.Job, r round) []plan.Job {
 	if len(preferred) > 0 {
 		first = preferred
 	}
+	return c.admitted(c.order(first, r), r)
+}
+
+// admitted returns the first jobs, as many as a plan is good for and there is space for.
+func (c *Compactor) admitted(jobs []plan.Job, r round) (picked []plan.Job) {
 	atOnce := c.tuned().Concurrency
-	n := max(atOnce, len(first)/partOfPlan)
+	n := max(atOnce, len(jobs)/partOfPlan)
 	if r.most > 0 {
 		n = min(n, max(atOnce, r.most))
 	}
-	var picked []plan.Job
+	// Only the next plan can notice that a size limit needs space, and drop raw samples instead. If more slots added more
+	// aggregates before that, the limit could expire history first.
+	mayGrow := max(1, len(jobs)/partOfPlan)
 	var bytes int64
-	for _, j := range c.order(first, r) {
+	count := func(j plan.Job) {
+		bytes += bytesRead(j)
+		if r.growsTowardsLimit(j) {
+			mayGrow--
+		}
+	}
+	for _, j := range jobs {
+		if mayGrow <= 0 && r.growsTowardsLimit(j) {
+			continue
+		}
 		// On a nearly full disk, jobs that would each succeed alone could all fail together. No later job passes one that has to wait.
 		sharesDisk := atOnce > 1 && len(picked) > 0
 		if len(picked) == n || sharesDisk && !r.fitsOnDisk(bytes+bytesRead(j)) {
@@ -260,7 +284,7 @@ func (c *Compactor) pick(jobs []plan.Job, r round) []plan.Job {
 		}
 		if r.reserveSpace(j) {
 			picked = append(picked, j)
-			bytes += bytesRead(j)
+			count(j)
 		}
 	}
 	return picked

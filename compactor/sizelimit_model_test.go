@@ -280,22 +280,30 @@ func TestSizeLimitKeepsWhatFitsAfterDownsamplingModel(t *testing.T) {
 func TestSizeLimitKeepsHistoryBesideAFinerResolution(t *testing.T) {
 	finer := dropRule(30*time.Minute, nil)
 	finer.KeepSamples = true
-	for name, rulesComeFirst := range map[string]bool{"import under the rules": true, "new rules": false} {
+	for name, tt := range map[string]struct {
+		rulesComeFirst bool
+		concurrency    int
+	}{
+		"import under the rules":   {true, 1},
+		"import with several jobs": {true, 4},
+		"new rules":                {false, 1},
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			w := newDownsamplingWorld(t, seed.Rand(t), "m")
 			w.limit, w.disk = worldDayRows*9*4/3, 0 // One day of raw samples takes three quarters.
+			w.tune = func(o *Options) { o.Concurrency = tt.concurrency }
 			w.start()
 			addRules := func() {
 				w.rules = []plan.Rule{finer, dropRule(6*time.Hour, nil)}
 				w.start()
 			}
-			if rulesComeFirst {
+			if tt.rulesComeFirst {
 				addRules()
 			}
 			day := series.Day(w.now.UnixMilli()) - 3
 			w.importAs(series.UnitDay, 2, scrape(w.r, w.names, day*series.DayMillis, worldStep, worldPerDay), day, day+1)
-			if !rulesComeFirst {
+			if !tt.rulesComeFirst {
 				w.step(2 * time.Hour)
 				addRules()
 			}

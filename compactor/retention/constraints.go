@@ -103,11 +103,16 @@ func (c Constraints) filesToMeasure() map[string]bool {
 	return ids
 }
 
+// IsLimited reports whether a tenant or the store has a size limit, also one that is not accepted yet.
+func (c Constraints) IsLimited(t series.Tenant) bool {
+	return c.tuned.configured.limits(t) || c.accepted.limits(t)
+}
+
 // rulesInForce returns the configured downsampling rules that may make aggregates. Under a size limit, those are the accepted ones,
 // and none while the tenant is held, because nothing restores the history that their aggregates have displaced.
 func (c Constraints) rulesInForce() []plan.Rule {
 	return slices.DeleteFunc(slices.Clone(c.tuned.Rules), func(r plan.Rule) bool {
-		if !c.tuned.configured.limits(r.Tenant) && !c.accepted.limits(r.Tenant) {
+		if !c.IsLimited(r.Tenant) {
 			return false
 		}
 		isPending := c.tuned.RetentionDelay > 0 && !c.accepted.of(r.Tenant).Rules.contains(r)
