@@ -19,7 +19,11 @@ const probesPerRange = 2
 
 // probe samples the series of an open source, starting with the first.
 func (w *task) probe(s *source) error {
-	n := min(s.Series, int64(1+probesPerRange*max(w.job.Ranges-1, 0)))
+	n := int64(1)
+	if w.job.Ranges > 1 {
+		n = int64(probesPerRange * w.job.Ranges)
+	}
+	n = min(n, s.Series)
 	for i := range n {
 		ls, err := s.index.SeriesAt(w.ctx, int32(i*s.Series/n))
 		if err != nil {
