@@ -100,6 +100,7 @@ func compareJobs(a, b Job) int {
 		cmp.Compare(a.Unit.Days, b.Unit.Days),
 		cmp.Compare(a.Tenant, b.Tenant),
 		cmp.Compare(a.Rows, b.Rows),
+		-cmp.Compare(a.mergedFlushBytes(), b.mergedFlushBytes()),
 		cmp.Compare(a.Partition, b.Partition),
 		cmp.Compare(a.Kind, b.Kind),
 		compareInputs(a.Inputs, b.Inputs),
@@ -108,6 +109,16 @@ func compareJobs(a, b Job) int {
 
 func compareInputs(a, b []Input) int {
 	return slices.CompareFunc(a, b, func(x, y Input) int { return cmp.Compare(x.ID, y.ID) })
+}
+
+// mergedFlushBytes orders the merges of the same flushes. If the largest began last, it would leave the other slots idle.
+func (j *Job) mergedFlushBytes() (bytes int64) {
+	for _, f := range j.Inputs {
+		if j.Kind == Merge && f.Flushed() {
+			bytes += f.Size
+		}
+	}
+	return bytes
 }
 
 // flushed is the number of inputs that have never been compacted.

@@ -202,3 +202,23 @@ func TestFilesWithMoreSeriesThanTodaysLimitStay(t *testing.T) {
 		t.Errorf("they are rewritten: %v", jobs)
 	}
 }
+
+func TestTheLargestPartitionOfAFlushIsMergedFirst(t *testing.T) {
+	in, files := scenario{now: "d0 05:00", files: []string{"a L0 d0 01:00-02:00 seq 1", "b L0 d0 02:00-03:00 seq 2"}}.input(t)
+	var all []*manifest.File
+	for partition, size := range map[string]int64{"k=a": 100, "k=b": 300, "k=c": 200} {
+		for _, f := range files {
+			own := *f
+			own.ID, own.Partition, own.Size = f.ID+partition, partition, size
+			all = append(all, &own)
+		}
+	}
+	in.Files, in.Levels.Level0Files = slices.Values(all), 2
+	var got []string
+	for _, j := range Make(in) {
+		got = append(got, j.Partition)
+	}
+	if want := []string{"k=b", "k=c", "k=a"}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
