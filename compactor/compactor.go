@@ -50,6 +50,7 @@ type Compactor struct {
 
 	poke       chan struct{}         // Asks Run for a round; holds one.
 	working    chan struct{}         // Holds one while a round is under way.
+	requested  atomic.Int32          // How many rounds wait for working, apart from Run's.
 	turns      map[series.Tenant]int // When each tenant with jobs had its last one. Of the round that is under way.
 	findings   *findings
 	deletes    *deleteMatches
@@ -426,15 +427,18 @@ func (c *Compactor) compactLoop(ctx context.Context) {
 	tries := newBackoff()
 	tries.mostExhausted = min(backoffExhausted, c.collectionPause())
 	rounds := c.retry("compaction")
+	report := func(errs []error) {
+		signal(c.deletes.wake) // The round may have seen new requests or added files.
+		for _, e := range errs {
+			c.opts.log().Error("compaction job failed", "err", e)
+		}
+	}
 	for ctx.Err() == nil {
-		t, err := c.round(ctx, round{tries: tries})
+		t, err := c.round(ctx, round{tries: tries, report: report})
 		if ctx.Err() != nil {
 			return
 		}
-		signal(c.deletes.wake) // The round may have seen new requests or added files.
-		for _, e := range t.errs {
-			c.opts.log().Error("compaction job failed", "err", e)
-		}
+		report(t.errs)
 		if err != nil {
 			c.metrics.failures.WithLabelValues("planning").Inc()
 			err = fmt.Errorf("plan: %w", err)
@@ -578,7 +582,7 @@ func (c *Compactor) Planned(ctx context.Context) ([]plan.Job, error) {
 
 func (c *Compactor) tuned() *Options { return c.current.Load() }
 
-// Tune changes options of a running compactor, from the next round on: Interval,
+// Tune changes options of a running compactor, from the next plan on: Interval,
 // Concurrency, Levels except MaxFileBytes, Rules, UseStartTimestamps, Iceberg, the limits of bytes a second, Duty,
 // DutyUnderLoad, and how long data is kept. Other differences are ignored. Errors
 // are those of o.Validate; nothing has changed then.

@@ -4,7 +4,7 @@
 //
 // Life story: Compactor.Run plans from a snapshot of the catalog (plan.Make, a pure
 // function), runs the most urgent jobs (merge.Executor), each of which ends in one
-// commit of the catalog, and plans anew, until there is nothing to do. Beside
+// commit of the catalog, and plans anew whenever a slot is free (slots.go), until there is nothing to do. Beside
 // that, at their own pace: retention turns the rules of how long to keep what
 // into tombstones and removes files that are old as a whole; the collector
 // deletes objects of files that were removed longer ago than any query lasts;

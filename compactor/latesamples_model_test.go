@@ -93,6 +93,7 @@ func TestLateSamplesModel(t *testing.T) {
 			t.Parallel()
 			r := seed.Rand(t)
 			y, setLimit := newLimitedNode(t)
+			y.drawConcurrency()
 			rules := []plan.Rule{dropRule(2*time.Hour, compacttest.Selector(t, "__name__", "m|h"))}
 			rules = append(rules, dropRule(oneOf(r, 2*time.Hour, 6*time.Hour), compacttest.Selector(t, "__name__", "n")))
 			for _, resolution := range []int64{hour, 3 * hour, 12 * hour} {

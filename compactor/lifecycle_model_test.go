@@ -126,6 +126,7 @@ func newLifecycleModel(t *testing.T) *lifecycleModel {
 		cutoff: map[series.Tenant]int64{"a": noCutoff, "b": noCutoff, retention.WholeStore: noCutoff}, mayDrop: map[series.Tenant]bool{}, mayAggregate: map[series.Tenant]bool{},
 		samples: map[modelSample]bool{}, rows: map[string][]compacttest.Series{}, buckets: map[string]map[string]*aggregate.Buckets{},
 	}
+	m.drawConcurrency()
 	m.restart()
 	m.run(retention.Approval{})
 	for _, tenant := range modelTenants {

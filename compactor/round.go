@@ -6,11 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/oklog/ulid/v2"
-	"golang.org/x/sync/errgroup"
 
 	"herringbone/compactor/merge"
 	"herringbone/compactor/plan"
@@ -21,7 +19,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// round says how one plan is made and what of it is run.
+// round says how the plans of a round are made and what of them is run. slots.go runs it.
 type round struct {
 	now      func() time.Time // nil: the compactor's.
 	cleanAll bool             // Also what belongs to other nodes: somebody waits for it here.
@@ -29,6 +27,10 @@ type round struct {
 	prefer   func(plan.Job) bool // Jobs that run alone if there are any; nil: none.
 	most     int                 // Jobs, or a few more if several run at once; 0: as many as a plan is good for.
 	admit    func(plan.Job) bool // Reserves space for a job within the size limits. Set by planned; nil admits all.
+
+	// report is set only for the rounds of Run, which can last for hours. It gets the errors so far before each further plan.
+	report  func(errs []error)
+	running []plan.Job // The jobs of earlier plans that have not ended.
 
 	// goesFirst reports whether the size limit of a scope needs a job to run ahead of the others. Set by planned; nil: none does.
 	goesFirst func(scope series.Tenant, j plan.Job) bool
@@ -42,6 +44,11 @@ type round struct {
 func (r round) growsTowardsLimit(j plan.Job) bool {
 	addsAggregates := j.Kind == plan.Downsample || j.Kind == plan.Merge && len(j.Rules) > 0
 	return addsAggregates && !j.DryRun && r.isLimited != nil && r.isLimited(j.Tenant)
+}
+
+// isBusy reports whether a job's partition has a running job.
+func (r round) isBusy(j plan.Job) bool {
+	return slices.ContainsFunc(r.running, func(o plan.Job) bool { return o.Tenant == j.Tenant && o.Partition == j.Partition })
 }
 
 // fitsOnDisk reports whether so many bytes fit beside the disk's reserve.
@@ -76,76 +83,6 @@ type tally struct {
 	exhausted error
 }
 
-// round makes a plan and runs its first jobs side by side. The error says why no
-// plan could be made. Rounds wait for each other.
-func (c *Compactor) round(ctx context.Context, r round) (tally, error) {
-	select {
-	case c.working <- struct{}{}:
-		defer func() { <-c.working }()
-	case <-ctx.Done():
-		return tally{}, ctx.Err()
-	}
-	ctx = c.leased(ctx)
-	jobs, snapshot, err := c.planned(ctx, &r)
-	if err != nil {
-		return tally{}, err
-	}
-	r.tries.sweep(c.now())
-	first := c.pick(jobs, r)
-	errs := c.workAll(ctx, snapshot, first)
-	first = first[:len(errs)]
-	c.takeTurns(jobs, first)
-	t, paused := tally{ran: len(first)}, false
-	for i, j := range first {
-		err := c.recordOutcome(ctx, r.tries, j, errs[i])
-		heldOffByWrites := needsPause(j) && gaveWayToWrites(errs[i])
-		if heldOffByWrites && !paused && ctx.Err() == nil {
-			paused = true // Only once, because the pause may do the work of the other jobs.
-			err = c.retryWithWritesPaused(ctx, r, j)
-		}
-		switch {
-		case exhausted(err):
-			t.exhausted = err
-		case err != nil:
-			t.errs = append(t.errs, err)
-		}
-	}
-	if ctx.Err() == nil && t.ran > 0 {
-		s := c.opts.Catalog.Snapshot()
-		if err := c.lift(ctx, s, s.Tenants()); err != nil {
-			t.errs = append(t.errs, err)
-		}
-	}
-	return t, ctx.Err()
-}
-
-// workAll runs jobs side by side, the first of them if it takes too long or something is used up, and returns how each
-// ended.
-func (c *Compactor) workAll(ctx context.Context, s *manifest.Snapshot, jobs []plan.Job) []error {
-	began, atOnce := time.Now(), c.tuned().Concurrency
-	errs, ran := make([]error, len(jobs)), len(jobs)
-	var stop atomic.Bool
-	var g errgroup.Group
-	g.SetLimit(atOnce)
-	for i, j := range jobs {
-		planIsGivenUp := stop.Load() || ctx.Err() != nil || time.Since(began) > planAge
-		if i >= atOnce && planIsGivenUp {
-			ran = i
-			break
-		}
-		g.Go(func() error {
-			err := c.work(ctx, s, j)
-			errs[i] = err
-			if exhausted(err) {
-				stop.Store(true)
-			}
-			return nil
-		})
-	}
-	_ = g.Wait()
-	return errs[:ran]
-}
-
 // planned makes a plan from the newest snapshot, which it returns too.
 func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *manifest.Snapshot, error) {
 	if err := c.opts.Catalog.Refresh(ctx); err != nil {
@@ -171,6 +108,11 @@ func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *manifes
 		urgent := s.MostFlushed() >= plan.UrgentFlushes
 		for scope := range limits {
 			limits.SetRewritten(scope, c.addRewritten(scope, 0))
+		}
+		for _, j := range r.running {
+			if !j.DryRun {
+				limits.Reserve(j)
+			}
 		}
 		r.admit = func(j plan.Job) bool { return j.DryRun || limits.Admit(j, urgent) }
 		r.goesFirst = func(scope series.Tenant, j plan.Job) bool { return limits.GoesFirst(scope, j, urgent) }
@@ -232,7 +174,7 @@ func (c *Compactor) blockedJobs(state plan.State) []plan.Job {
 }
 
 // pick chooses what is run of a plan: this node's first jobs, without those that pause
-// after a failure.
+// after a failure, and those of partitions that have a running job.
 func (c *Compactor) pick(jobs []plan.Job, r round) []plan.Job {
 	var first, preferred []plan.Job
 	for _, j := range jobs {
@@ -243,7 +185,7 @@ func (c *Compactor) pick(jobs []plan.Job, r round) []plan.Job {
 			j.DryRun = true
 		}
 		switch {
-		case !r.tries.ready(j, c.now()):
+		case r.isBusy(j), !r.tries.ready(j, c.now()):
 		case r.prefer != nil && r.prefer(j):
 			preferred = append(preferred, j)
 		default:
@@ -273,12 +215,15 @@ func (c *Compactor) admitted(jobs []plan.Job, r round) (picked []plan.Job) {
 			mayGrow--
 		}
 	}
+	for _, j := range r.running {
+		count(j)
+	}
 	for _, j := range jobs {
 		if mayGrow <= 0 && r.growsTowardsLimit(j) {
 			continue
 		}
 		// On a nearly full disk, jobs that would each succeed alone could all fail together. No later job passes one that has to wait.
-		sharesDisk := atOnce > 1 && len(picked) > 0
+		sharesDisk := atOnce > 1 && len(r.running)+len(picked) > 0
 		if len(picked) == n || sharesDisk && !r.fitsOnDisk(bytes+bytesRead(j)) {
 			break
 		}

@@ -80,6 +80,7 @@ const (
 // newDownsamplingWorld returns a store whose limit holds 12 days of raw samples, after the working space.
 func newDownsamplingWorld(t *testing.T, r *rand.Rand, metrics ...string) *downsamplingWorld {
 	y, _ := newLimitedNode(t)
+	y.drawConcurrency()
 	y.now = y.now.Add(time.Duration(r.IntN(31*24)) * time.Hour)
 	w := &downsamplingWorld{testNode: y, r: r, limit: 12 * worldDayRows * 9 * 5 / 4}
 	for i := range 8 {

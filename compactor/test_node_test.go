@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"log/slog"
 	"path/filepath"
 	"slices"
@@ -18,6 +19,7 @@ import (
 	"herringbone/compactor/merge"
 	"herringbone/compactor/plan"
 	"herringbone/internal/fsys"
+	"herringbone/internal/seed"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
 	"herringbone/storage/catalog/catalogtest"
@@ -37,6 +39,7 @@ type testNode struct {
 	metrics *prometheus.Registry
 	jobs    *fakeJobs
 	plans   int // Made by runWithoutJobs.
+	atOnce  int // If not 0, the concurrency from the next rebuild on.
 }
 
 func newTestNode(t *testing.T, change func(*Options)) *testNode {
@@ -56,6 +59,7 @@ func (y *testNode) rebuild(change func(*Options)) {
 	o.Catalog, o.Bucket, o.Node, o.Registerer = y.catalog, y.bucket, "n", y.metrics
 	o.Now = func() time.Time { return y.now }
 	o.Log, o.RetentionDelay = slog.New(slog.DiscardHandler), 0
+	o.Concurrency = max(y.atOnce, 1)
 	if change != nil {
 		change(&o)
 	}
@@ -65,6 +69,15 @@ func (y *testNode) rebuild(change func(*Options)) {
 	}
 	y.jobs = &fakeJobs{catalog: y.catalog}
 	y.executor, y.plan = y.jobs, y.jobs.plan
+}
+
+// drawConcurrency gives every second world of a model several jobs at once.
+func (y *testNode) drawConcurrency() {
+	y.atOnce = 1
+	if (seed.For(y.t)+uint64(crc32.ChecksumIEEE([]byte(y.t.Name()))))%2 == 0 {
+		y.atOnce = 4
+	}
+	y.t.Logf("concurrency %d", y.atOnce)
 }
 
 func (y *testNode) must(err error) {

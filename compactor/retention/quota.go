@@ -210,8 +210,14 @@ func (all Quotas) Admit(j plan.Job, flushesUrgent bool) bool {
 	if !isUrgent(j, flushesUrgent) && slices.ContainsFunc(all.of(j.Tenant), full) {
 		return false
 	}
+	all.Reserve(j)
+	return true
+}
+
+// Reserve counts the inputs of a job that was admitted as garbage.
+func (all Quotas) Reserve(j plan.Job) {
+	bytes := totalSize(j.FilesRead())
 	for _, q := range all.of(j.Tenant) {
 		q.garbage, q.rewritten = q.garbage+bytes, q.rewritten+bytes
 	}
-	return true
 }
