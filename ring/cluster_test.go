@@ -38,6 +38,7 @@ type cluster struct {
 	nodes   []*node
 	size    int  // Nodes of a shard.
 	silent  bool // Nothing announces commits to the nodes: they ask.
+	zoned   bool // Each shard has a replica in each zone.
 	tune    func(*storage.Options)
 	away    func() error // See catalog.Options.
 
@@ -174,8 +175,12 @@ func (n *node) start() {
 	n.moved.Store(false)
 	o := storage.DefaultOptions()
 	o.Dir, o.Node = n.dir, n.id
+	self := Node{ID: n.id, Name: fmt.Sprint(n.number), Address: n.address, Size: n.size}
+	if n.zoned {
+		self.Zone = fmt.Sprint("zone-", n.number%n.size)
+	}
 	r := newRing(Options{
-		Catalog: c, Self: Node{ID: n.id, Name: fmt.Sprint(n.number), Address: n.address, Size: n.size}, Dial: n.network.dial(n.number),
+		Catalog: c, Self: self, Dial: n.network.dial(n.number),
 		Files: quick, Dir: n.dir, Limits: o.Limits, Registerer: prometheus.NewRegistry(), Logger: log, AddShardsAfter: n.addAfter,
 		LimitsSeries: func(series.Tenant) bool { return true },
 	})

@@ -45,13 +45,14 @@ func (s *shardNodes) call(ctx context.Context, what string, question []byte, fn 
 	}
 	requests, cancel := context.WithCancelCause(ctx) // The body of an answer ends with it.
 	defer cancel(nil)
-	from, body, err := s.first(requests, what, s.order(members, what == "ask"), question)
+	ordered := s.order(members, what == "ask")
+	from, body, err := s.first(requests, what, ordered, question)
 	if err != nil {
 		return err
 	}
 	defer body.Close()
 	if what == "ask" {
-		s.answered(from) // Before anything of the answer is used.
+		s.answered(from, ordered[0]) // Before anything of the answer is used.
 	}
 	canFailOver := slices.ContainsFunc(members, func(n Node) bool { return n.ID != from.ID && s.ring.peerOf(n).State() == peer.Healthy })
 	stalled := func() {
@@ -95,6 +96,7 @@ func (s *shardNodes) leaveSlow(n Node) {
 	if time.Since(s.slowAt) >= switchInterval {
 		s.slow = n.ID
 		s.slowAt = time.Now()
+		s.divertedAt = s.slowAt
 	}
 }
 
@@ -121,8 +123,12 @@ func (s *shardNodes) interrupted(ctx context.Context, replicas []Node, needed in
 	return status.WaitEnded(ctx, peers)
 }
 
-// order returns the replicas in the order in which to call them, the healthiest first. Among equals, reads stay with the
-// replica that served the last one, and other calls take turns.
+// order returns the replicas in the order in which to call them, the healthiest first. Among equals, the one in this node's
+// zone is preferred, because traffic between zones costs money. Without one, reads stay with the replica that served the last
+// one, and other calls take turns. Any replica of any release can serve any call, so the order never affects a result.
+//
+// Reads that have left a replica stay with the next one for switchInterval, even in another zone. Otherwise a slow replica
+// in this zone would delay each of them.
 func (s *shardNodes) order(members []Node, isRead bool) []Node {
 	if len(members) == 0 {
 		return nil
@@ -135,14 +141,18 @@ func (s *shardNodes) order(members []Node, isRead bool) []Node {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	zone := s.ring.opts.Self.Zone
+	prefersZone := zone != "" && (!isRead || time.Since(s.divertedAt) >= switchInterval)
 	rank := func(n Node) int {
 		switch {
 		case isRead && n.ID == s.slow:
-			return 2
-		case isRead && n.ID == s.answers:
+			return 3
+		case prefersZone && n.Zone == zone:
 			return 0
+		case isRead && n.ID == s.answers:
+			return 1
 		}
-		return 1
+		return 2
 	}
 	slices.SortStableFunc(turned, func(a, b Node) int { return cmp.Or(cmp.Compare(health[a.ID], health[b.ID]), rank(a)-rank(b)) })
 	return turned

@@ -258,7 +258,7 @@ func (m *readModel) switchReplicas() {
 	m.note("the reader prefers replica %d of each shard", chosen)
 	for _, n := range m.replicas {
 		if n.number%m.size == chosen {
-			m.reader.ring.shard(n.ring.self.Shard).answered(n.ring.self)
+			m.reader.ring.shard(n.ring.self.Shard).answered(n.ring.self, n.ring.self)
 		}
 	}
 }

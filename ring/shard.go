@@ -34,6 +34,8 @@ type shardNodes struct {
 	turns   uint64     // How often that was another one than before.
 	slow    string     // The ID of the replica that reads are leaving, if any. See leaveSlow.
 	slowAt  time.Time
+
+	divertedAt time.Time // When reads last left their first choice, because it was slow or failed. See order.
 }
 
 // shard returns the shardNodes of the shard with the given number.
@@ -76,7 +78,7 @@ func (s *shardNodes) nodes(ctx context.Context) ([]Node, error) {
 func (s *shardNodes) flush(ctx context.Context) error { return shardrpc.FlushAll().Send(ctx, s) }
 
 // Ask puts a question to one of the nodes and calls fn with the parts of the answer. A part is
-// valid until fn returns. It is always the same node, as long as it answers in time; each asker has another one.
+// valid until fn returns. See order for the choice of the node.
 //
 // Errors wrap series.ErrInvalid if the question was refused, series.ErrNotReady if nobody
 // could answer, and are fn's else. See allFailed for replicas that lack memory.
@@ -92,9 +94,13 @@ func (s *shardNodes) Turns() uint64 {
 	return s.turns
 }
 
-func (s *shardNodes) answered(m Node) {
+// answered records that m serves a read, which was sent to firstChoice first.
+func (s *shardNodes) answered(m, firstChoice Node) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if m.ID != firstChoice.ID {
+		s.divertedAt = time.Now()
+	}
 	if s.answers != m.ID {
 		s.answers = m.ID
 		s.turns++
