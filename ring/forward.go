@@ -97,6 +97,7 @@ func (f *forwards) close(id string) (generation uint64) {
 // outgoingBatch is an encoded batch, with what its encoding leaves out.
 type outgoingBatch struct {
 	message       []byte
+	compressed    []byte // The same message. If it is nil, the plain one is sent.
 	origin        series.Origin
 	checkedPoints string // See headerCheckedPoints.
 }
@@ -153,6 +154,11 @@ func (s *shardNodes) attempt(client context.Context, to Node, id string, last bo
 	defer watch.Stop()
 	call := fmt.Sprintf("forward?attempt=%s&import=%t&rule=%t&self=%t", id,
 		batch.origin == series.OriginImport, batch.origin == series.OriginRule, batch.origin == series.OriginSelf)
+	result, err := s.send(ctx, to, call, batch)
+	if statusOf(err) != http.StatusBadRequest {
+		return result, err
+	}
+	batch.compressed = nil // Release 0.11.0 has read the body, but cannot decode it. See compression.go.
 	return s.send(ctx, to, call, batch)
 }
 
@@ -170,9 +176,16 @@ func forwardedOrigin(query url.Values) series.Origin {
 }
 
 func (s *shardNodes) send(ctx context.Context, to Node, call string, batch outgoingBatch) (result appended, err error) {
-	req, err := s.ring.asker.request(ctx, http.MethodPost, to, call, bytes.NewReader(batch.message))
+	body := batch.compressed
+	if body == nil {
+		body = batch.message
+	}
+	req, err := s.ring.asker.request(ctx, http.MethodPost, to, call, bytes.NewReader(body))
 	if err != nil {
 		return result, err
+	}
+	if batch.compressed != nil {
+		req.Header.Set("Content-Encoding", batchEncoding)
 	}
 	if batch.checkedPoints != "" {
 		req.Header.Set(headerCheckedPoints, batch.checkedPoints)
@@ -219,8 +232,8 @@ func (r *Ring) serveBatch(_ localStore, w http.ResponseWriter, req *http.Request
 	}
 	body := bodyPool.Get().(*bytes.Buffer)
 	defer releaseBody(body)
-	if _, err := body.ReadFrom(http.MaxBytesReader(w, req.Body, mostQuestion)); err != nil {
-		return series.Errorf(series.ErrInvalid, "read request body: %w", err)
+	if err := readMessage(body, w, req, mostQuestion); err != nil {
+		return err
 	}
 	return r.answerWith(w, req, body.Bytes(), calls.append)
 }

@@ -164,7 +164,7 @@ type appended struct {
 	Error   string         `json:"error,omitempty"`
 	Kind    int            `json:"kind,omitempty"` // Of the error: its place in kinds, from 1.
 
-	firstAttempt bool // The batch was sent only once.
+	firstAttempt bool // The batch was sent to only one replica.
 }
 
 // errorKinds are the errors that mean something to who sent a write.
@@ -173,7 +173,11 @@ var errorKinds = []error{errPlaces, series.ErrOverload, series.ErrNotReady, seri
 // forward gives a part to a node of another shard.
 func (r *router) forward(ctx context.Context, shard int, epoch uint64, t series.Tenant, part *series.Batch) (series.Written, error) {
 	encoder := encoderPool.Get().(*batchEncoder)
-	a, err := r.ring.shard(shard).forward(ctx, outgoingBatch{encoder.encode(epoch, t, part), part.Origin, encodeCheckedPoints(part)})
+	batch, err := encoder.encode(epoch, t, part)
+	if err != nil {
+		return series.Written{}, fmt.Errorf("encode a batch for shard %d: %w", shard, err)
+	}
+	a, err := r.ring.shard(shard).forward(ctx, batch)
 	// A result proves that its request was sent in full. After a failed attempt, the HTTP client may still be reading the message.
 	if err == nil && a.firstAttempt {
 		encoder.release()

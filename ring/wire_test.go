@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"encoding/hex"
 	"encoding/json"
+	"fmt"
 	"testing"
 
 	"herringbone/storage/series"
@@ -41,6 +42,7 @@ func TestWireFormat(t *testing.T) {
 		{`[{"generation":1,"origin":"2","number":3}]`, string(positions)},
 		{"herringbone-frames/1", protocol},
 		{"/replicas/v1/", pathPrefix},
+		{"s2 65536", fmt.Sprint(batchEncoding, " ", compressedBlockBytes)},
 	} {
 		if c[0] != c[1] {
 			t.Errorf("%s, not %s", c[1], c[0])

@@ -45,16 +45,19 @@ func releasePart(part *series.Batch) {
 
 // batchEncoder encodes the body of a forward request: the layout's epoch, and the batch with its checksum.
 type batchEncoder struct {
-	records *head.RecordWriter
-	message []byte
+	records    *head.RecordWriter
+	message    []byte
+	compressed bytes.Buffer
 }
 
-// encode returns a message that is valid until release.
-func (e *batchEncoder) encode(epoch uint64, t series.Tenant, b *series.Batch) []byte {
+// encode returns a batch that is valid until release.
+func (e *batchEncoder) encode(epoch uint64, t series.Tenant, b *series.Batch) (outgoingBatch, error) {
 	e.records.Begin(t)
 	e.records.Batch(b)
 	e.message = append(binary.BigEndian.AppendUint64(e.message[:0], epoch), head.Sealed(e.records.Payload())...)
-	return e.message
+	e.compressed.Reset()
+	err := compress(&e.compressed, e.message)
+	return outgoingBatch{e.message, e.compressed.Bytes(), b.Origin, encodeCheckedPoints(b)}, err
 }
 
 func (e *batchEncoder) release() {

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/klauspost/compress/s2"
+
 	"herringbone/internal/tier"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
@@ -28,15 +30,17 @@ func scrapeOf(metric string, n int) *series.Batch {
 }
 
 // routerOfTwoShards returns the router of shard 0. Both shards only count samples.
-func routerOfTwoShards(t *testing.T) *router {
+// received is called with each request to shard 1, and can change it.
+func routerOfTwoShards(t *testing.T, received func(*http.Request)) *router {
 	t.Helper()
 	layout := manifest.Shards{From: 2, Count: 2}.Layout
 	receiver := ringOf(t, Node{ID: "b", Size: 1, Shard: 1})
 	receiver.shardMap = layout
 	receiver.calls.Store(&calls{append: newRouter(receiver, countingSink{}).take})
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		received(req)
 		if err := receiver.serveBatch(nil, w, req); err != nil {
-			t.Error(err)
+			http.Error(w, err.Error(), refusalStatus(err))
 		}
 	}))
 	t.Cleanup(s.Close)
@@ -53,7 +57,7 @@ func TestForwardingReusesItsBuffers(t *testing.T) {
 	if !inChild(t) { // Allocations are counted for the whole process.
 		return
 	}
-	r := routerOfTwoShards(t)
+	r := routerOfTwoShards(t, func(*http.Request) {})
 	b := scrapeOf("m", 8000)
 	write := func() {
 		if w, err := r.Append(t.Context(), "t", b); err != nil || w.Samples != len(b.Samples) {
@@ -97,7 +101,7 @@ func TestMessageOfFailedAttemptIsNotReused(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if message, err := io.ReadAll(abandoned); err != nil || !bytes.Contains(message, []byte("first")) {
+	if message, err := io.ReadAll(s2.NewReader(abandoned)); err != nil || !bytes.Contains(message, []byte("first")) {
 		t.Errorf("the message has become %q: %v", message, err)
 	}
 }
