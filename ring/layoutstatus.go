@@ -163,7 +163,8 @@ func (r *Ring) Serving() error {
 	return nil
 }
 
-// CanQuery returns an error unless this node can read the unflushed samples of at least one tenant.
+// CanQuery returns an error unless this node can read the unflushed samples of at least one tenant. Rules and load balancers
+// call it on every node about once a second, so it probes only the other shards that are in doubt.
 func (r *Ring) CanQuery(ctx context.Context) error {
 	if !r.clustered() {
 		return nil
@@ -175,8 +176,11 @@ func (r *Ring) CanQuery(ctx context.Context) error {
 		if shard == r.self.Shard {
 			return r.Current(ctx)
 		}
-		// Callers share a check, so that their number does not add to the load of a slow shard.
 		s := r.shard(shard)
+		if !s.doubtful() {
+			return nil
+		}
+		// Callers share a check, so that their number does not add to the load of a slow shard.
 		_, err, _ := s.readable.Do("", func() (any, error) { return nil, shardrpc.Probe(ctx, s) })
 		return err
 	})

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
+	"herringbone/ring/peer"
 	"herringbone/storage"
 	"herringbone/storage/series"
 	"herringbone/storage/shardrpc"
@@ -36,6 +37,7 @@ type shardNodes struct {
 	slowAt  time.Time
 
 	divertedAt time.Time // When reads last left their first choice, because it was slow or failed. See order.
+	servedAt   time.Time // When the last read began, or zero if it failed. See doubtful.
 }
 
 // shard returns the shardNodes of the shard with the given number.
@@ -83,7 +85,37 @@ func (s *shardNodes) flush(ctx context.Context) error { return shardrpc.FlushAll
 // Errors wrap series.ErrInvalid if the question was refused, series.ErrNotReady if nobody
 // could answer, and are fn's else. See allFailed for replicas that lack memory.
 func (s *shardNodes) Ask(ctx context.Context, question []byte, fn func(part []byte) error) error {
-	return s.call(ctx, "ask", question, fn)
+	servedAt := time.Now()
+	err := s.call(ctx, "ask", question, fn)
+	if err != nil {
+		servedAt = time.Time{}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.servedAt = servedAt
+	return err
+}
+
+// trustedFor is how long a successful read stands in for a probe. A node that cannot query must stop evaluating rules within
+// 20 seconds, and its probes take up to 9 of them to fail often enough.
+const trustedFor = 10 * time.Second
+
+// doubtful reports whether it takes a probe to know that the shard can serve reads. It does no I/O.
+//
+// No result depends on it, because every read makes its own checks. If it is wrong, this node counts as ready for queries until
+// one fails, or for trustedFor. Both inputs come from the shard itself, whatever its release, and not from the database.
+func (s *shardNodes) doubtful() bool {
+	up := 0
+	for _, n := range s.ring.nodesOf(s.number) {
+		heard, known := s.ring.gossip.of(n.ID) // Only replicas gossip.
+		reportedDown := known && !heard.Up
+		if !reportedDown && s.ring.peerOf(n).State() == peer.Healthy {
+			up++
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return up < 1+s.ring.quorum.need || time.Since(s.servedAt) >= trustedFor
 }
 
 // Turns is how often another node than before answered a question: as long as it is the same,
