@@ -51,6 +51,7 @@ type Catalog struct {
 
 	current atomic.Pointer[Snapshot] // nil until the first refresh.
 	proofs  proofs
+	slots   atomic.Pointer[slotList] // The last result of Slots, or nil.
 
 	holdersMu sync.Mutex    // Guards holders and changed.
 	holders   []Holder      // See Holders.

@@ -248,6 +248,7 @@ type state struct {
 	holders []Holder // See Catalog.Holders.
 
 	fingerprint string // See db.DB.Fingerprint.
+	slotsDigest string // Identifies the replica slots among the holders. See slotSummary.
 
 	logPosition   string // A LogPosition as JSON, or "". Only a proof decodes it.
 	accessVersion int64  // See Access.Version.
@@ -255,22 +256,23 @@ type state struct {
 
 // readVersion is one statement, and one round trip: what it says of nodes is as old as the version. Queries need the
 // leases too, because they fail while a node has unflushed samples that they cannot read. The text is constant, so that the
-// PostgreSQL driver prepares it once per connection.
+// PostgreSQL driver prepares it once per connection. Replica slots are sent only if they have changed: see slots.go.
 func (c *Catalog) readVersion(ctx context.Context) (s state, err error) {
-	fingerprint, now := c.journal.Expressions()
-	query := `SELECT ` + fingerprint + `, version, digest, coalesce(name, ''), coalesce(holder, ''), coalesce(about, ''), coalesce(expires_at > ` + now + `, false),
+	known := cmp.Or(c.proofs.confirmed.Load(), &state{})
+	fingerprint, _ := c.journal.Expressions()
+	query := `SELECT ` + fingerprint + `, version, digest, slots_digest, coalesce(name, ''), coalesce(holder, ''), coalesce(about, ''), coalesce(expires_at > now_ms, false),
 				CASE WHEN name LIKE '` + NodeLeasePrefix + `%' THEN
 					coalesce((SELECT value FROM bucket WHERE bucket.name = '` + WALInUseProperties + `' || holder), '') <> '' ELSE false END,
 				coalesce((SELECT value FROM bucket WHERE bucket.name = '` + journal.PositionProperty + `'), ''),
 				coalesce((SELECT access_state.version FROM access_state WHERE access_state.id = 1), 0)
-			FROM catalog_state LEFT JOIN leases ON ` + journal.AwaitedNodes + `
-				OR (` + journal.ReplicaLeases + ` OR name LIKE '` + QuestionLeasePrefix + `%') AND expires_at > ` + now + `
+			FROM catalog_state CROSS JOIN ` + c.slotSummary() + ` LEFT JOIN leases ON ` + journal.AwaitedNodes + `
+				OR (` + journal.ReplicaLeases + ` AND slots_digest <> ? OR name LIKE '` + QuestionLeasePrefix + `%') AND expires_at > now_ms
 			WHERE id = 1`
 	err = c.journal.SelectUnchecked(ctx, query, func(found *sql.Rows) error {
 		s = state{}
 		for found.Next() {
 			var h Holder
-			if err := found.Scan(&s.fingerprint, &s.version, &s.digest, &h.Lease, &h.ID, &h.About, &h.Up, &h.WALInUse, &s.logPosition, &s.accessVersion); err != nil {
+			if err := found.Scan(&s.fingerprint, &s.version, &s.digest, &s.slotsDigest, &h.Lease, &h.ID, &h.About, &h.Up, &h.WALInUse, &s.logPosition, &s.accessVersion); err != nil {
 				return err
 			}
 			if h.Lease != "" {
@@ -278,7 +280,12 @@ func (c *Catalog) readVersion(ctx context.Context) (s state, err error) {
 			}
 		}
 		return nil
-	})
+	}, known.slotsDigest)
+	for _, h := range known.holders {
+		if h.isSlot() && s.slotsDigest == known.slotsDigest {
+			s.holders = append(s.holders, h)
+		}
+	}
 	slices.SortFunc(s.holders, func(a, b Holder) int { return cmp.Compare(a.Lease, b.Lease) })
 	return s, err
 }

@@ -1,8 +1,10 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,28 +29,58 @@ func (s Slot) lease() *Lease { return &Lease{s.Name, s.Holder, s.Fence} }
 // UnderSlot is UnderLease for the holder of a slot.
 func UnderSlot(ctx context.Context, s Slot) context.Context { return UnderLease(ctx, *s.lease()) }
 
+// Every query and every membership refresh needs the slots, which rarely change. So their statements pass the digest of the slots
+// that this node has, and return slots only if the database computes another one.
+//
+// The result is the same as if they were always returned. The digest is computed from the rows, in the statement that selects
+// them and with the same reading of the clock. It is not a counter that writers have to maintain, so it also covers changes by
+// release 0.11.0, a failover and a restore. A statement that fails changes nothing, and never falls back to the known slots.
+
+// slotSummary returns SQL for a table with one row: the database's time as now_ms, and the digest of all slots as slots_digest.
+func (c *Catalog) slotSummary() string {
+	_, now := c.journal.Expressions()
+	const slot = `name || ' ' || holder || ' ' || fence || CASE WHEN expires_at > now_ms THEN ' held ' ELSE ' free ' END || about`
+	return `(SELECT max(now_ms) AS now_ms, ` + c.journal.DigestOf(slot) + ` AS slots_digest
+		FROM (SELECT ` + now + ` AS now_ms) AS clock LEFT JOIN leases ON ` + journal.ReplicaLeases + `) AS summary`
+}
+
+// slotList is immutable once it is shared.
+type slotList struct {
+	digest string
+	slots  []Slot
+}
+
 // Slots returns all slots that have ever been taken, by name.
-func (c *Catalog) Slots(ctx context.Context) (list []Slot, err error) {
+func (c *Catalog) Slots(ctx context.Context) ([]Slot, error) {
 	if err := c.journal.Ready(); err != nil {
 		return nil, fmt.Errorf("list replica slots: %w", err)
 	}
-	err = c.journal.Read(ctx, func(t *transaction) error {
-		list = nil
+	known := cmp.Or(c.slots.Load(), &slotList{})
+	var found slotList
+	err := c.journal.Read(ctx, func(t *transaction) error {
+		found = slotList{}
 		return t.Each(ctx, "replica slots", func(row db.Scanner) error {
 			var s Slot
 			var held bool
-			err := row.Scan(&s.Name, &s.Holder, &s.Fence, &s.About, &held)
+			err := row.Scan(&found.digest, &s.Name, &s.Holder, &s.Fence, &s.About, &held)
 			if !held {
 				s.Holder = ""
 			}
-			list = append(list, s)
+			if s.Name != "" {
+				found.slots = append(found.slots, s)
+			}
 			return err
-		}, `SELECT name, holder, fence, about, expires_at > `+t.Now()+` FROM leases WHERE `+journal.ReplicaLeases+` ORDER BY name`)
+		}, `SELECT slots_digest, coalesce(name, ''), coalesce(holder, ''), coalesce(fence, 0), coalesce(about, ''), coalesce(expires_at > now_ms, false)
+			FROM `+c.slotSummary()+` LEFT JOIN leases ON `+journal.ReplicaLeases+` AND slots_digest <> ? ORDER BY name`, known.digest)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list replica slots: %w", err)
 	}
-	return list, nil
+	if found.digest == known.digest {
+		found.slots = known.slots
+	}
+	c.slots.Store(&found)
+	return slices.Clone(found.slots), nil
 }
 
 // TakeSlot gives a slot to a node. The error wraps ErrHeld if another node has it.
@@ -100,9 +132,11 @@ func (c *Catalog) Report(ctx context.Context, name, node, text string, term time
 // LastKnownSlots returns the slots that were held at the last successful Current, without their fences. It does no I/O.
 func (c *Catalog) LastKnownSlots() (list []Slot) {
 	for _, h := range c.Holders() {
-		if strings.HasPrefix(h.Lease, SlotPrefix) {
+		if h.isSlot() {
 			list = append(list, Slot{Name: h.Lease, Holder: h.ID, About: h.About})
 		}
 	}
 	return list
 }
+
+func (h Holder) isSlot() bool { return strings.HasPrefix(h.Lease, SlotPrefix) }

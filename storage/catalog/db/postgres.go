@@ -256,6 +256,16 @@ func (d *DB) Listen(ctx context.Context, heard func(version int64)) error {
 // Now is Tx.Now for Select and HasRows.
 func (d *DB) Now() string { return d.now }
 
+// DigestOf returns an SQL aggregate whose text changes whenever the set of values of a text expression does. PostgreSQL adds up
+// their 64-bit hashes, which costs far less than sorting them for SHA-256. SQLite has no hash function and no network to spare, so
+// it joins the values.
+func (d *DB) DigestOf(text string) string {
+	if !d.isPostgres() {
+		return `coalesce(string_agg(` + text + `, ' ' ORDER BY ` + text + `), '')`
+	}
+	return `coalesce(CAST(sum(hashtextextended(` + text + `, 0)) AS TEXT), '')`
+}
+
 // HasRows reports whether a table exists in PostgreSQL, and has a row that meets a condition. It needs no migration.
 func (d *DB) HasRows(ctx context.Context, table, condition string) (found bool, err error) {
 	query := `SELECT EXISTS (SELECT 1 FROM ` + table + ` WHERE ` + condition + `)`

@@ -51,7 +51,7 @@ func (d *DB) Read(ctx context.Context, fn func(*Tx) error) error {
 }
 
 // Select runs one query outside a transaction, which saves a server two round trips. read may be called several times.
-func (d *DB) Select(ctx context.Context, query string, read func(*sql.Rows) error) error {
+func (d *DB) Select(ctx context.Context, query string, read func(*sql.Rows) error, args ...any) error {
 	if _, err := readOnly.check(query); err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func (d *DB) Select(ctx context.Context, query string, read func(*sql.Rows) erro
 		if err := d.SimulatedOutage(); err != nil {
 			return err
 		}
-		rows, err := d.read.QueryContext(ctx, query)
+		rows, err := d.read.QueryContext(ctx, d.placeholders(query), args...)
 		if err != nil {
 			return d.classify(err)
 		}

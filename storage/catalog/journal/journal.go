@@ -216,12 +216,15 @@ func (j *Journal) ReadUnchecked(ctx context.Context, fn func(*Tx) error) error {
 }
 
 // SelectUnchecked is ReadUnchecked for one statement, which needs no transaction.
-func (j *Journal) SelectUnchecked(ctx context.Context, query string, read func(*sql.Rows) error) error {
-	return j.db.Select(ctx, query, read)
+func (j *Journal) SelectUnchecked(ctx context.Context, query string, read func(*sql.Rows) error, args ...any) error {
+	return j.db.Select(ctx, query, read, args...)
 }
 
 // Expressions returns the SQL for the database's fingerprint and for its time in milliseconds.
 func (j *Journal) Expressions() (fingerprint, now string) { return j.db.Fingerprint, j.db.Now() }
+
+// DigestOf is db.DB.DigestOf.
+func (j *Journal) DigestOf(text string) string { return j.db.DigestOf(text) }
 
 // Ready returns an error until the database has been compared with the log, or may be read without that.
 func (j *Journal) Ready() error {
