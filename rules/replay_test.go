@@ -336,6 +336,9 @@ rules:
 - {alert: StartsLater, expr: 'up{job="later"} == 0'}
 - {alert: Metric, expr: 'queue_lenght > 10'}
 - {alert: Job, expr: 'up{job="apy"} == 0'}
+- {alert: StartsMuchLater, expr: 'up{job="last"} == 0'}
+---
+{name: offset, query_offset: 10m, rules: [{alert: LooksBack, expr: 'up{job="later"} == 0'}]}
 `
 
 func TestOnlyRulesThatCannotFireGetAWarning(t *testing.T) {
@@ -344,13 +347,14 @@ func TestOnlyRulesThatCannotFireGetAWarning(t *testing.T) {
 		h.add(h.scrapes(`up{job="api"}`, -time.Hour, time.Hour, always(1)))
 		h.add(h.scrapes(`queue_length{job="api"}`, -time.Hour, time.Hour, always(1)))
 		h.add(h.scrapes(`up{job="later"}`, 2*time.Minute, time.Hour, always(1)))
+		h.add(h.scrapes(`up{job="last"}`, 11*time.Minute, time.Hour, always(1)))
 		h.startNode(checkedRules)
 		for _, at := range []time.Duration{3 * time.Minute, 10 * time.Minute} {
 			h.sleepUntil(at)
 			settled := at > 5*time.Minute
 			for name, r := range h.listRules() {
-				wantsNote := slices.Contains([]string{"Errors", "Recorded", "Either", "Metric", "Job"}, name) || name == "StartsLater" && !settled
-				wantsWarning := name == "Job" && settled
+				wantsNote := slices.Contains([]string{"Errors", "Recorded", "Either", "Metric", "Job", "StartsMuchLater", "LooksBack"}, name) || name == "StartsLater" && !settled
+				wantsWarning := (name == "Job" || name == "StartsMuchLater") && settled
 				if len(r.Notes) > 0 != wantsNote || len(r.Warnings) > 0 != wantsWarning || r.CannotFire != wantsWarning {
 					t.Errorf("after %v: %+v", at, r)
 				}
@@ -359,9 +363,10 @@ func TestOnlyRulesThatCannotFireGetAWarning(t *testing.T) {
 		h.kill()
 		h.startNode(checkedRules)
 		defer h.kill()
-		h.sleepUntil(13 * time.Minute)
+		h.sleepUntil(20 * time.Minute)
 		listed := h.listRules()
-		if !strings.Contains(fmt.Sprint(listed["Metric"].Notes), "queue_length") || !listed["Job"].CannotFire || h.logged("cannot fire\"") != 1 {
+		recovered := len(listed["StartsMuchLater"].Warnings)+len(listed["LooksBack"].Notes) == 0
+		if !strings.Contains(fmt.Sprint(listed["Metric"].Notes), "queue_length") || !listed["Job"].CannotFire || !recovered || h.logged("cannot fire\"") != 2 {
 			t.Errorf("after a restart and %d log lines: %+v", h.logged("cannot fire\""), listed)
 		}
 	})

@@ -30,9 +30,10 @@ const (
 type Findings struct {
 	Version string `json:"version"` // See ruleVersion.
 
-	NextCheck  time.Time `json:"nextCheck,omitzero"`
-	Notes      []string  `json:"notes,omitempty"` // The selectors without data.
-	CannotFire []string  `json:"cannotFire,omitempty"`
+	NextCheck   time.Time `json:"nextCheck,omitzero"`
+	NoDataSince time.Time `json:"noDataSince,omitzero"` // Valid if there are notes.
+	Notes       []string  `json:"notes,omitempty"`      // The selectors without data.
+	CannotFire  []string  `json:"cannotFire,omitempty"`
 
 	Round     time.Time `json:"round"`              // The last repair round whose late samples have been checked.
 	Undecided time.Time `json:"undecided,omitzero"` // The next round replays at least from this slot.
@@ -68,15 +69,15 @@ func (r *Runner) updateFindings(t *task) {
 	if t.slot.Sub(f.MissedAt) > showMissedFor {
 		f.Missed, f.MissedAt = "", time.Time{}
 	}
-	if t.state.needsDataCheck(time.Now()) {
+	if t.state.needsDataCheck() {
 		wake(r.wakeBackground)
 	}
 }
 
-func (st *ruleState) needsDataCheck(now time.Time) bool {
+func (st *ruleState) needsDataCheck() bool {
 	active := slices.ContainsFunc(st.saved.Alerts, func(a SavedAlert) bool { return a.State() != promrules.StateInactive })
 	healthy := !st.saved.Started.IsZero() && st.saved.Error == ""
-	return healthy && !active && !now.Before(st.findings.NextCheck)
+	return healthy && !active && !st.attempted.Before(st.findings.NextCheck)
 }
 
 // check runs the checks that are due. It stops early when other work is waiting.
@@ -94,7 +95,7 @@ func (r *Runner) check(ctx context.Context) {
 			break
 		}
 		r.state.Lock()
-		f, last, checkData := st.findings, st.Last, st.needsDataCheck(h.now)
+		f, last, checkData := st.findings, st.Last, st.needsDataCheck()
 		r.state.Unlock()
 		if checkData {
 			r.inBackground(ctx, st, func(ctx context.Context) { r.checkData(ctx, st, last) })
@@ -124,11 +125,12 @@ func (r *Runner) inBackground(ctx context.Context, st *ruleState, check func(con
 }
 
 // checkData finds the selectors that left a rule without a result at a slot. Rules are often loaded before their senders start,
-// so a new note is checked again after rules.max_wait, and only then can it become a warning.
+// so a new note can become a warning only once the rule queries a time that is rules.max_wait later. The checks of a warning
+// then become rarer, so it disappears soon if the sender starts soon.
 func (r *Runner) checkData(ctx context.Context, st *ruleState, slot time.Time) {
 	s, at := r.host.Settings(), slot.Add(-r.schedule.Offset)
 	r.state.Lock()
-	st.findings.NextCheck = time.Now().Round(0).Add(checkDataEvery)
+	st.findings.NextCheck = slot.Add(checkDataEvery)
 	r.state.Unlock()
 	reasons, err := r.env.Explain()(ctx, r.group.Tenant, restrict.Filter{}, st.Text, at, at, 0)
 	if err != nil || r.host.CheckTenant(ctx, r.group) != nil {
@@ -145,8 +147,11 @@ func (r *Runner) checkData(ctx context.Context, st *ruleState, slot time.Time) {
 	r.state.Lock()
 	defer r.state.Unlock()
 	f := &st.findings
-	if len(notes) > 0 && len(f.Notes) == 0 {
-		f.NextCheck, warnings = time.Now().Round(0).Add(s.MaxWait), nil
+	switch {
+	case len(notes) > 0 && len(f.Notes) == 0:
+		f.NoDataSince, f.NextCheck, warnings = slot, r.schedule.After(slot.Add(s.MaxWait+r.schedule.Offset)), nil
+	case len(warnings) > 0:
+		f.NextCheck = slot.Add(min(slot.Sub(f.NoDataSince), checkDataEvery))
 	}
 	if len(warnings) > 0 && len(f.CannotFire) == 0 {
 		r.log.Warn("alerting rule cannot fire", "rule", st.Name(), "reason", warnings[0])
