@@ -12,8 +12,11 @@ import (
 	"herringbone/internal/tier"
 )
 
-// ruleGroupMetrics are used by the supplied alerts and the runbook.
-var ruleGroupMetrics = []string{"herringbone_rules_group_failing_rules", "herringbone_rules_group_rules_without_alertmanager", "herringbone_rules_group_sender_lag_seconds"}
+// ruleGroupMetrics are used by the supplied alerts and the manual.
+var ruleGroupMetrics = []string{
+	"herringbone_rules_group_failing_rules", "herringbone_rules_group_rules_without_alertmanager", "herringbone_rules_group_sender_lag_seconds",
+	"herringbone_rules_group_rules_with_warnings",
+}
 
 func TestRulesAlertmanagerPerTenant(t *testing.T) {
 	tier.In(t, tier.Normal)
