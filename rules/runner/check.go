@@ -138,8 +138,8 @@ func (r *Runner) checkData(ctx context.Context, st *ruleState, slot time.Time) {
 	}
 	var notes []string
 	for _, why := range reasons {
-		if why.Kind.NoData() && len(notes) < maxWarnings {
-			notes = append(notes, shortText(why.Text))
+		if text := shortText(why.Text); why.Kind.NoData() && len(notes) < maxWarnings && !slices.Contains(notes, text) {
+			notes = append(notes, text)
 		}
 	}
 	warnings := cannotFire(reasons, st.RuleDefinition, s, r.host.Graph().writersIn(r.group.Tenant))
@@ -173,6 +173,8 @@ func cannotFire(reasons []reason.Reason, d *spec.RuleDefinition, s *spec.Setting
 	if otherSideMayFire := d.HasOr && len(warnings) < len(reasons); otherSideMayFire {
 		return nil
 	}
+	slices.Sort(warnings)
+	warnings = slices.Compact(warnings) // A rule can repeat a selector.
 	return warnings[:min(len(warnings), maxWarnings)]
 }
 
