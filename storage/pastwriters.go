@@ -27,6 +27,8 @@ const (
 	writerWindow = series.DayMillis
 	// writerReadTimeout leaves a write time to respond before its sender gives up.
 	writerReadTimeout = 4 * time.Second
+	// writerCatchUpTimeout is short, because every checked write waits for it while the replica cannot catch up.
+	writerCatchUpTimeout = 500 * time.Millisecond
 )
 
 // pastWriters is what was read for one batch, with the points of the batch that have been placed since.
@@ -38,7 +40,7 @@ type pastWriters struct {
 	err       error // Of the read. series is then incomplete.
 }
 
-// errUnplaced fails the points that need a read which has failed. The rest of their batch is stored.
+// errUnplaced fails the points that need a read which has failed. The rest of their batch can be stored.
 var errUnplaced = series.Errorf(series.ErrOverload, "late points of an OTLP sender without an ID cannot be compared with the stored samples")
 
 // of returns nil if the series has no history yet.
@@ -140,28 +142,33 @@ func (s *Store) readPastWriters(ctx context.Context, t series.Tenant, b *series.
 	if !slices.ContainsFunc(b.Entries, func(e series.Entry) bool { return e.CheckedPoint != 0 }) {
 		return pastWriters{}
 	}
-	ctx, cancel := context.WithTimeout(ctx, writerReadTimeout)
-	defer cancel()
-	// A replica that lags could miss a takeover that another has acknowledged, and let the older process return.
-	err := s.opts.Peers.Current(ctx)
+	s.catchUpBriefly(ctx)
 	s.observeIndexGaps()
 	past := pastWriters{epoch: s.gaps.epoch()}
 	undecided := undecidedSeries(s.known.Tenant(t), b, past.epoch)
 	switch {
-	case err != nil, len(undecided.keys) == 0:
+	case len(undecided.keys) == 0:
 	case !undecided.hasBacklog && !s.hasFilesSince(t, undecided.oldestStart): // The samples in memory are recorded already.
 		past.isSkipped = true
 	default:
-		past.series, err = s.readUndecided(ctx, t, &undecided)
+		past.series, past.err = s.readUndecided(ctx, t, &undecided)
 	}
-	if err != nil {
-		past.err = err
+	if past.err != nil {
 		s.metrics.writerReadFailures.Inc()
 		s.writerReadWarning.Do(func() {
-			s.log.Warn("could not read the stored samples of OTLP senders without an ID; if replicas share a series, one of their totals may count as an increase", "tenant", t, "err", err)
+			s.log.Warn("could not read the stored samples of OTLP senders without an ID; if replicas share a series, one of their totals may count as an increase", "tenant", t, "err", past.err)
 		})
 	}
 	return past
+}
+
+// catchUpBriefly keeps a replica that lags from missing a takeover that another has acknowledged, and letting the older process return.
+func (s *Store) catchUpBriefly(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, writerCatchUpTimeout)
+	defer cancel()
+	if s.opts.Peers.Current(ctx) != nil { // During an outage, a replica can accept writes for hours without catching up.
+		s.metrics.writerReadFailures.Inc()
+	}
 }
 
 // undecided describes the checked entries of a batch that memory cannot place.
@@ -211,6 +218,8 @@ func (s *Store) readUndecided(ctx context.Context, t series.Tenant, u *undecided
 	}
 	// The matchers also select the diverted series, which only have one more label.
 	q := series.Query{Matchers: selector.Matchers(), MinT: u.times.MinT, MaxT: u.times.MaxT, Unsorted: true, AnyOrder: true}
+	ctx, cancel := context.WithTimeout(ctx, writerReadTimeout)
+	defer cancel()
 	return histories, s.readHistories(ctx, t, q, histories)
 }
 
