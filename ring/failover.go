@@ -125,7 +125,7 @@ func (s *shardNodes) interrupted(ctx context.Context, replicas []Node, needed in
 
 // order returns the replicas in the order in which to call them, the healthiest first. Among equals, the one in this node's
 // zone is preferred, because traffic between zones costs money. Without one, reads stay with the replica that served the last
-// one, and other calls take turns. Any replica of any release can serve any call, so the order never affects a result.
+// one, and other calls take turns. Any replica of any release can serve any call. One that fails a write is avoided, so that a retry reaches another.
 //
 // Reads that have left a replica stay with the next one for switchInterval, even in another zone. Otherwise a slow replica
 // in this zone would delay each of them.

@@ -118,7 +118,10 @@ func (s *shardNodes) forward(ctx context.Context, batch outgoingBatch) (appended
 			return appended{}, fmt.Errorf("%s: %w", n.Name, err)
 		}
 		if err == nil {
-			result.firstAttempt = i == 0
+			result.firstAttempt = i == 0 && !result.resent
+			if result.blamesReplica() { // Otherwise every retry from its zone would meet, say, its full disk.
+				s.ring.peerOf(n).Avoid()
+			}
 			return result, nil
 		}
 		s.ring.peerOf(n).Avoid()
@@ -152,14 +155,17 @@ func (s *shardNodes) attempt(client context.Context, to Node, id string, last bo
 		}
 	})
 	defer watch.Stop()
+	isOwn := batch.origin == series.OriginRule || batch.origin == series.OriginSelf // Release 0.11.0 does not know "self".
 	call := fmt.Sprintf("forward?attempt=%s&import=%t&rule=%t&self=%t", id,
-		batch.origin == series.OriginImport, batch.origin == series.OriginRule, batch.origin == series.OriginSelf)
+		batch.origin == series.OriginImport, isOwn, batch.origin == series.OriginSelf)
 	result, err := s.send(ctx, to, call, batch)
 	if statusOf(err) != http.StatusBadRequest {
 		return result, err
 	}
 	batch.compressed = nil // Release 0.11.0 has read the body, but cannot decode it. See compression.go.
-	return s.send(ctx, to, call, batch)
+	result, err = s.send(ctx, to, call, batch)
+	result.resent = true
+	return result, err
 }
 
 // forwardedOrigin returns the origin that attempt has put into a query.
@@ -167,10 +173,10 @@ func forwardedOrigin(query url.Values) series.Origin {
 	switch {
 	case query.Get("import") == "true":
 		return series.OriginImport
-	case query.Get("rule") == "true":
-		return series.OriginRule
 	case query.Get("self") == "true":
 		return series.OriginSelf
+	case query.Get("rule") == "true":
+		return series.OriginRule
 	}
 	return series.OriginLive
 }

@@ -164,7 +164,18 @@ type appended struct {
 	Error   string         `json:"error,omitempty"`
 	Kind    int            `json:"kind,omitempty"` // Of the error: its place in kinds, from 1.
 
-	firstAttempt bool // The batch was sent to only one replica.
+	firstAttempt bool // The batch was sent only once.
+	resent       bool // It was sent to this replica twice.
+}
+
+// blamesReplica reports whether another replica might have stored the batch.
+func (a *appended) blamesReplica() bool {
+	if a.Kind <= 0 || a.Kind > len(errorKinds) {
+		return a.Error != ""
+	}
+	kind := errorKinds[a.Kind-1]
+	isUnavailable := errors.Is(kind, series.ErrOverload) || errors.Is(kind, series.ErrNotReady)
+	return isUnavailable && !errors.Is(kind, errPlaces)
 }
 
 // errorKinds are the errors that mean something to who sent a write.

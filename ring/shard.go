@@ -130,7 +130,9 @@ func (s *shardNodes) Turns() uint64 {
 func (s *shardNodes) answered(m, firstChoice Node) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if m.ID != firstChoice.ID {
+	zone := s.ring.opts.Self.Zone
+	movesAway := s.answers != m.ID && zone != "" && m.Zone != zone
+	if m.ID != firstChoice.ID || movesAway {
 		s.divertedAt = time.Now()
 	}
 	if s.answers != m.ID {

@@ -2,6 +2,8 @@ package ring
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -46,6 +48,21 @@ func TestForwardsStayInTheirZone(t *testing.T) {
 		sender.network.isolate(shard[0].number, false)
 		time.Sleep(switchInterval)
 		expect("after its return", 6, 0)
+	})
+}
+
+// A replica with a full disk responds, and is still part of the quorum for all that its peers know.
+func TestRetriesLeaveAFailingReplicaInTheirZone(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		shard, sender := newZones(t)
+		actual := *shard[0].ring.calls.Load()
+		shard[0].ring.calls.Store(&calls{ask: actual.ask, append: func(_ context.Context, _ []byte, emit func([]byte) error) error {
+			return emit(fmt.Appendf(nil, `{"error": "no space left", "kind": %d}`, 1+slices.Index(errorKinds, series.ErrOverload)))
+		}})
+		if err := sender.write("a", series.Sample{T: 2}); !errors.Is(err, series.ErrOverload) {
+			t.Fatalf("the first attempt returned %v", err)
+		}
+		sender.must(sender.write("a", series.Sample{T: 2}))
 	})
 }
 
