@@ -68,7 +68,7 @@ func compileRule(r ClaimRule) (*claimRule, error) {
 		if err != nil {
 			return nil, fmt.Errorf("selectors: %w", err)
 		}
-		c.selectors = append(c.selectors, f.Alternatives()[0])
+		c.selectors = append(c.selectors, f.Matchers()[0])
 	}
 	return c, c.checkPlaceholders()
 }

@@ -16,9 +16,12 @@ import (
 const MaxSelectors = 100
 
 // Filter allows the series that match at least one of its selectors. The zero value allows all series. It is immutable.
+//
+// Any other filter also hides series.RuleResultMetric, which a selector such as {team!="a"} would match.
 type Filter struct {
 	selectors [][]*labels.Matcher
-	lookups   [][]*labels.Matcher // Equivalent to selectors, and possibly fewer.
+	combined  [][]*labels.Matcher // Equivalent to selectors, and possibly fewer.
+	lookups   [][]*labels.Matcher // Like combined, without the rule results.
 }
 
 // New returns a filter with the given selectors. It allows all series if there are none, or if one has no matchers.
@@ -26,7 +29,31 @@ func New(selectors ...[]*labels.Matcher) Filter {
 	if len(selectors) == 0 || slices.ContainsFunc(selectors, func(s []*labels.Matcher) bool { return len(s) == 0 }) {
 		return Filter{}
 	}
-	return Filter{selectors: selectors, lookups: combine(selectors)}
+	combined := combine(selectors)
+	return Filter{selectors: selectors, combined: combined, lookups: hideRuleResults(combined)}
+}
+
+var notRuleResult = labels.MustNewMatcher(labels.MatchNotEqual, labels.MetricName, series.RuleResultMetric)
+
+// hideRuleResults adds a matcher to the selectors that need it. Most do not, and it would cost them an index lookup.
+func hideRuleResults(selectors [][]*labels.Matcher) [][]*labels.Matcher {
+	selectors = slices.Clone(selectors)
+	for i, s := range selectors {
+		if !slices.ContainsFunc(s, excludesRuleResults) {
+			selectors[i] = append(slices.Clip(s), notRuleResult)
+		}
+	}
+	return selectors
+}
+
+func excludesRuleResults(m *labels.Matcher) bool {
+	switch m.Name {
+	case labels.MetricName:
+		return !m.Matches(series.RuleResultMetric)
+	case series.RuleNameLabel, series.RuleIDLabel, series.RuleVersionLabel:
+		return false
+	}
+	return !m.Matches("")
 }
 
 // combine turns {a="x"} or {a="y"} into {a=~"x|y"}.
@@ -62,11 +89,14 @@ func (f Filter) Apply(selectors ...[]*labels.Matcher) [][]*labels.Matcher {
 	if !f.Restricts() {
 		return selectors
 	}
-	return product(selectors, f.lookups)
+	return hideRuleResults(product(selectors, f.combined))
 }
 
 // Alternatives returns selectors that are equivalent to f, or nil if it allows all series. The caller must not modify them.
 func (f Filter) Alternatives() [][]*labels.Matcher { return f.lookups }
+
+// Matchers returns the selectors that were passed to New. To select series, use Alternatives. The caller must not modify them.
+func (f Filter) Matchers() [][]*labels.Matcher { return f.selectors }
 
 func product(left, right [][]*labels.Matcher) (all [][]*labels.Matcher) {
 	for _, l := range left {
@@ -87,7 +117,7 @@ func (f Filter) And(other Filter) (Filter, error) {
 	case n > MaxSelectors:
 		return f, series.Errorf(series.ErrInvalid, "the label selectors of the token and the request have %d combinations, exceeding the limit of %d", n, MaxSelectors)
 	}
-	return New(product(f.lookups, other.lookups)...), nil
+	return New(product(f.combined, other.combined)...), nil
 }
 
 // Covers reports whether f provably allows every series that other allows. It does not compare different regular expressions.
@@ -95,7 +125,7 @@ func (f Filter) Covers(other Filter) bool {
 	if !f.Restricts() {
 		return true
 	}
-	own := slices.Concat(f.selectors, f.lookups)
+	own := slices.Concat(f.selectors, f.combined)
 	for _, narrow := range other.selectors {
 		if !slices.ContainsFunc(own, func(wide []*labels.Matcher) bool { return covers(wide, narrow) }) {
 			return false
