@@ -39,7 +39,7 @@ func TestDroppedAndOverwrittenAreCounted(t *testing.T) {
 	})
 	for text, want := range map[string]string{
 		"kept 1\n": "1 sample written",
-		"kept 1\nkept 1\nkept 1\na 1\nb 1\nc 1\n": "1 sample stored, 3 dropped by relabelling, 2 overwritten",
+		"kept 1\nkept 1\nkept 1\na 1\nb 1\nc 1\n": "1 sample stored, 3 dropped, 2 overwritten",
 	} {
 		if got, err := n.Upload(t.Context(), "api/v1/import/prometheus", nil, strings.NewReader(text)); err != nil || got.String() != want {
 			t.Errorf("got %q, %v; want %q", got, err, want)

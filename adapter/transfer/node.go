@@ -183,7 +183,7 @@ func (n *Node) errDeduplicated() error {
 // Counts says what became of the samples that a node accepted.
 type Counts struct {
 	Written              int64 // Including all the others.
-	Dropped, Overwritten int64 // By relabelling, and by another sample of the same request.
+	Dropped, Overwritten int64 // By relabelling or for a reserved name, and by another sample of the same request.
 	Skipped              int64 // In periods that their series already covered.
 	Replaced             int64 // Stored in place of a different value.
 }
@@ -219,7 +219,7 @@ func (c Counts) String() string {
 		text += fmt.Sprintf(", %d skipped in periods that were already covered", c.Skipped)
 	}
 	if c.Dropped+c.Overwritten > 0 {
-		text += fmt.Sprintf(", %d dropped by relabelling, %d overwritten", c.Dropped, c.Overwritten)
+		text += fmt.Sprintf(", %d dropped, %d overwritten", c.Dropped, c.Overwritten)
 	}
 	return text
 }

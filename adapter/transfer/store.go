@@ -74,6 +74,16 @@ type storedSet struct{ series.Set }
 
 func (storedSet) Warnings() annotations.Annotations { return nil }
 
+// Next leaves out the records of rule evaluations. The node would drop them, and the restore would count as incomplete.
+func (s storedSet) Next() bool {
+	for s.Set.Next() {
+		if s.Set.At().Labels().Get(labels.MetricName) != series.RuleResultMetric {
+			return true
+		}
+	}
+	return false
+}
+
 func (s storedSet) At() storage.Series {
 	at := s.Set.At()
 	return &storage.SeriesEntry{Lset: at.Labels(), SampleIteratorFn: func(reuse chunkenc.Iterator) chunkenc.Iterator {

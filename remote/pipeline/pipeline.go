@@ -234,6 +234,9 @@ func (p *Pipeline) run(ctx context.Context, w *pendingWrite) error {
 			return err
 		}
 	}
+	if err := w.checkReservedName(); err != nil {
+		return err
+	}
 	if err := w.checkFilter(); err != nil {
 		return err
 	}

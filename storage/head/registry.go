@@ -332,7 +332,7 @@ func (t *Index) register(ls promlabels.Labels, id identity, now int64, within bo
 	s.silent.Store(uint32(max(now, 0)))
 	metric := ls.Get(promlabels.MetricName)
 	traits := uint32(metricGroup(metric))
-	// The origin is unknown in a replay and on another replica. A client's series of that name has already passed the limits.
+	// The origin is unknown in a replay and on another replica. Only a node can write a series of that name.
 	if within == unbounded && metric == series.RuleResultMetric {
 		traits |= traitExempt
 		t.exempt.Add(1)

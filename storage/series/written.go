@@ -78,7 +78,7 @@ type Written struct {
 
 	Overwritten  Counts `json:"-"` // Replaced by a sample of the same batch with the same series and timestamp.
 	Deduplicated Counts `json:"-"` // Sent by an HA replica that is not elected.
-	Dropped      Counts `json:"-"` // Dropped by relabelling.
+	Dropped      Counts `json:"-"` // Dropped by relabelling, or imported samples of RuleResultMetric.
 	Skipped      Counts `json:"-"` // Imported into a period that the series already covers.
 
 	// Replaced is the number of stored values that an import changed. They are a part of Samples and Histograms.
