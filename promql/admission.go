@@ -30,7 +30,7 @@ func (a *API) withAdmission(next http.Handler) http.Handler {
 		response := &retryWriter{ResponseWriter: w}
 		w = response
 		kind, isRead := readKind(r.URL.Path)
-		if !isRead || r.Method == http.MethodOptions { // A CORS preflight has no tenant.
+		if !isRead || onlyParses(r) || r.Method == http.MethodOptions { // A CORS preflight has no tenant.
 			next.ServeHTTP(w, r)
 			return
 		}

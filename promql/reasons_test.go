@@ -16,6 +16,7 @@ import (
 
 	"herringbone/promql/querytest"
 	"herringbone/storage/aggregate"
+	"herringbone/storage/limits"
 	"herringbone/storage/reason"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
@@ -191,5 +192,18 @@ func TestSubexpressionCounts(t *testing.T) {
 		if w := get(h, "/api/v1/subexpressions?query=up&"+params); w.Code != http.StatusBadRequest {
 			t.Errorf("%s: %d %s", params, w.Code, w.Body)
 		}
+	}
+}
+
+func TestBlockedQueryCanStillBeParsed(t *testing.T) {
+	blockAll := &limits.Limits{BlockedQueries: []limits.BlockedQuery{{Reason: "the test"}}}
+	h := testAPI(t, shop(t), func(o *Options) {
+		o.Limits = limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return blockAll }})
+	}).Handler()
+	if w := get(h, "/api/v1/subexpressions?query=up"); w.Code != http.StatusOK {
+		t.Errorf("without times: %d %s", w.Code, w.Body)
+	}
+	if w := get(h, "/api/v1/subexpressions?query=up&time=3600"); w.Code == http.StatusOK {
+		t.Errorf("with a time: %s", w.Body)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"herringbone/storage/limits"
@@ -51,7 +52,7 @@ func (a *API) serveSubexpressions(w http.ResponseWriter, r *http.Request) {
 	}
 	root, all := part{expr: withoutParentheses(expr)}, subexpressions{List: []subexpression{}}
 	all.add(root, 0)
-	if !slices.ContainsFunc([]string{"time", "start", "end", "step"}, r.Form.Has) {
+	if onlyParses(r) {
 		a.respond(w, r, all)
 		return
 	}
@@ -79,6 +80,12 @@ func (a *API) serveSubexpressions(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	a.respond(w, r, all)
+}
+
+// onlyParses reports whether a request asks for subexpressions without times. It reads no data, so it needs no admission.
+func onlyParses(r *http.Request) bool {
+	hasValue := func(name string) bool { return r.FormValue(name) != "" }
+	return strings.HasSuffix(r.URL.Path, "/subexpressions") && !slices.ContainsFunc([]string{"time", "start", "end", "step"}, hasValue)
 }
 
 // parseSteps reads the times of an instant query or a range query.
