@@ -95,7 +95,10 @@ func (c *replayCommand) params() (url.Values, error) {
 		return nil, err
 	}
 	format := func(ms int64) []string { return []string{time.UnixMilli(ms).UTC().Format(time.RFC3339Nano)} }
-	params := url.Values{"start": format(period.MinT), "end": format(period.MaxT)}
+	params := url.Values{"start": format(period.MinT)}
+	if c.period.end != "" { // Otherwise the node's clock says what the present is.
+		params["end"] = format(period.MaxT)
+	}
 	if c.holdFor != "" {
 		params.Set("for", c.holdFor)
 	}
@@ -152,6 +155,7 @@ func adviseBackfill(r *runner.Replayed, parsed []*spec.Group) {
 
 // problem says why a rule makes the command fail, or returns "".
 func (c *replayCommand) problem(r *runner.Replayed) string {
+	emptySince := selectorEmptySince(r)
 	switch {
 	case r.Incomplete != "":
 		return "was not replayed completely"
@@ -159,8 +163,8 @@ func (c *replayCommand) problem(r *runner.Replayed) string {
 		return "fails in the replay"
 	case len(r.Warnings) > 0:
 		return "has a warning"
-	case c.strict && slices.ContainsFunc(r.Reasons, func(why reason.Reason) bool { return why.Kind.NoData() }):
-		return "has a selector without series"
+	case c.strict && !emptySince.IsZero():
+		return "has a selector without series since " + emptySince.UTC().Format(time.RFC3339)
 	case c.expect == "fires" && r.FiredAlerts == 0:
 		return "never fires"
 	case c.expect == "quiet" && r.FiredAlerts > 0:
@@ -173,4 +177,20 @@ func (c *replayCommand) problem(r *runner.Replayed) string {
 		return "cannot be checked where raw samples were dropped"
 	}
 	return ""
+}
+
+// selectorEmptySince returns since when a selector has had no series, if that is the whole range or at least a week, or else zero.
+// The reasons of a long range are only about its end, where a selector may merely have a gap.
+func selectorEmptySince(r *runner.Replayed) time.Time {
+	firstQuery := r.Start.Add(-time.Duration(r.QueryOffset * float64(time.Second)))
+	for _, why := range r.Reasons {
+		endedBefore := why.Kind == reason.Ended && why.Latest != 0 && why.Latest.Time().Before(firstQuery)
+		switch {
+		case why.Kind == reason.UnknownMetric, why.Kind == reason.Matcher, why.Kind == reason.NoSeries:
+			return why.Start.Time()
+		case endedBefore, why.Kind.NoData() && r.ReasonsStart.Equal(r.Start):
+			return r.Start
+		}
+	}
+	return time.Time{}
 }

@@ -45,6 +45,9 @@ func printReplayed(out io.Writer, result *runner.Replayed) {
 	default:
 		fmt.Fprintf(out, "%s: never active\n", r.Name)
 	}
+	if len(r.Reasons) > 0 && r.ReasonsStart.After(r.Start) {
+		r.detail("Only the end of the range is explained (%s):", r.periods([]runner.Span{{Start: r.ReasonsStart, End: r.End}}))
+	}
 	for _, why := range r.Reasons {
 		r.detail("%s", why.Text)
 	}
@@ -53,6 +56,9 @@ func printReplayed(out io.Writer, result *runner.Replayed) {
 	}
 	if len(r.Skipped) > 0 {
 		r.detail("Not exact, and not compared: %s (%s).", r.periods(r.Skipped), r.Skipped[0].Message)
+	}
+	if r.Truncated || slices.ContainsFunc(r.Alerts, func(a runner.ReplayedAlert) bool { return a.Truncated }) {
+		r.detail("The state changed so often that this report covers only the latest periods.")
 	}
 	if r.Incomplete != "" {
 		r.detail("Stopped at %s: %s", r.time(r.End), r.Incomplete)
@@ -96,7 +102,11 @@ func (r replayReport) printAlert(a runner.ReplayedAlert) {
 		fmt.Fprintf(r.out, "%s: %s\n", name, replayed)
 		return
 	}
-	fmt.Fprintf(r.out, "%s: %s. Live: %s.\n", name, replayed, r.history(a.Live, "")) // Its for may have been another.
+	live := "no alert with these labels" // It may have been active before an edit of the rule's labels.
+	if len(a.Live) > 0 {
+		live = r.history(a.Live, "") // Its for may have been another.
+	}
+	fmt.Fprintf(r.out, "%s: %s. Live: %s.\n", name, replayed, live)
 	earlier := max(len(a.Differences)-maxListed, 0)
 	if earlier > 0 {
 		r.detail("The latest %d differences:", maxListed)

@@ -407,8 +407,72 @@ rules:
 				t.Errorf("%+v", r)
 			}
 		}
-		if r := h.replay(time.Minute, ""); len(r.Warnings) != 1 {
-			t.Errorf("the replay does not repeat the warning: %+v", r)
+	})
+}
+
+func TestReplayOfThePastSaysWhatItExplains(t *testing.T) {
+	const group = `{name: g, interval: 1m, rules: [{alert: A, expr: 'up{job="nobody"} == 0'}]}`
+	synctest.Test(t, func(t *testing.T) {
+		h := newHistory(t)
+		h.startNode("")
+		defer h.kill()
+		if r := h.replay(-48*time.Hour, group); len(r.Warnings) != 1 || r.End.Sub(r.ReasonsStart) != 999*time.Minute {
+			t.Errorf("until now: %+v", r)
+		}
+		past := fmt.Sprintf("start=%d&end=%d", h.start.Add(-2*time.Hour).Unix(), h.start.Add(-time.Hour).Unix())
+		if body := h.requestReplay(past, group).Body.String(); !strings.Contains(body, `"reasons"`) || !strings.Contains(body, `"warned":0`) {
+			t.Errorf("in the past: %s", body)
+		}
+	})
+}
+
+func TestReplayWaitsForItsTurnBeforeParsing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHistory(t)
+		h.startNode("")
+		defer h.kill()
+		h.manager.replaying.TryAcquire("t", 1)
+		if w := h.requestReplay("start=0", "not a group"); w.Code != 503 || !strings.Contains(w.Body.String(), "another replay") {
+			t.Errorf("%d %s", w.Code, w.Body)
+		}
+	})
+}
+
+func TestCheckThatTimesOutStopsAndIsRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHistory(t)
+		incident := during(7*time.Minute, 12*time.Minute)
+		h.add(h.scrapes("backlog", -time.Hour, 5*time.Minute, incident))
+		h.startNode("{name: g, rules: [{alert: A, expr: backlog > 0, for: 2m}]}")
+		defer h.kill()
+		h.sleepUntil(15 * time.Minute)
+		timeouts := 0
+		h.change(func() {
+			h.fail = func(_ string, start, end time.Time) error {
+				if start.Equal(end) {
+					return nil
+				}
+				timeouts++
+				return promql.ErrQueryTimeout("the test")
+			}
+		})
+		late := h.scrapes("backlog", 5*time.Minute, 15*time.Minute, incident)
+		h.add(late)
+		h.manager.Observe("t", late)
+		h.add(h.scrapes("backlog", 15*time.Minute, time.Hour, incident))
+		h.sleepUntil(35 * time.Minute)
+		h.change(func() {
+			h.fail = nil
+			if timeouts == 0 || timeouts > 2 {
+				t.Errorf("%d queries timed out in two rounds", timeouts)
+			}
+		})
+		if r := h.listRules()["A"]; !r.MissedAt.IsZero() {
+			t.Errorf("the check went on after a timeout: %+v", r)
+		}
+		h.sleepUntil(50 * time.Minute)
+		if r := h.listRules()["A"]; r.MissedAt.IsZero() {
+			t.Errorf("the check was not repeated: %+v", r)
 		}
 	})
 }

@@ -1,6 +1,8 @@
 package rules
 
 import (
+	"cmp"
+	"context"
 	"encoding/json"
 	"net/http"
 	"net/url"
@@ -20,6 +22,9 @@ import (
 const ReplayPath = "/api/v1/rules/replay"
 
 const defaultReplayAlerts, maxReplayAlerts = 50, 10_000
+
+// maxReplayWait is how long a request waits for the other replays of its tenant.
+const maxReplayWait = 30 * time.Second
 
 // ReplayLine is a line of the response to a replay request. One of its fields is set. The last line has Summary or Error.
 type ReplayLine struct {
@@ -72,15 +77,17 @@ func (m *Manager) ReplayHandler(scopeOf func(*http.Request) (series.TenantSet, r
 
 // serveReplay returns an error only before it has begun to respond.
 func (m *Manager) serveReplay(w http.ResponseWriter, r *http.Request, t series.Tenant, filter restrict.Filter) error {
+	ctx := r.Context()
+	waiting, cancel := context.WithTimeout(ctx, maxReplayWait)
+	defer cancel()
+	if m.replaying.Acquire(waiting, t, 1) != nil { // Before parsing, so that a waiting request holds no group.
+		return cmp.Or(ctx.Err(), series.Errorf(series.ErrOverload, "another replay of this tenant is still running: retry later"))
+	}
+	defer m.replaying.Release(t, 1)
 	replays, err := m.planReplays(w, r, t, filter)
 	if err != nil {
 		return err
 	}
-	ctx := r.Context()
-	if err := m.replaying.Acquire(ctx, t, 1); err != nil {
-		return err
-	}
-	defer m.replaying.Release(t, 1)
 
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	encoder, controller := json.NewEncoder(w), http.NewResponseController(w)
@@ -104,25 +111,12 @@ func (m *Manager) serveReplay(w http.ResponseWriter, r *http.Request, t series.T
 			send(ReplayLine{Error: "the replay was cancelled"})
 			return nil
 		}
-		m.addMissed(r, p, result)
 		redactReplay(result)
 		summary.add(result)
 		send(ReplayLine{Rule: result})
 	}
 	send(ReplayLine{Summary: &summary})
 	return nil
-}
-
-// addMissed repeats the warning of a loaded rule that has missed an alert in the range. A replay cannot tell that samples were late.
-func (m *Manager) addMissed(r *http.Request, p *runner.Replay, result *runner.Replayed) {
-	if !p.Compare || result.DifferentAlerts == 0 {
-		return
-	}
-	states, _ := m.states(r.Context(), []*spec.Group{p.Group}) // The difference is reported anyway.
-	f := states[p.Group.ID].ByKey()[p.Group.ParsedRules[p.Index].Key].Findings
-	if inRange := !f.MissedAt.Before(p.First) && !f.MissedAt.After(p.Last); inRange && f.Version == p.Version(m.settings.Load()) {
-		result.Warnings = append(result.Warnings, f.Missed)
-	}
 }
 
 func redactReplay(r *runner.Replayed) {
@@ -172,6 +166,7 @@ func (m *Manager) planReplays(w http.ResponseWriter, r *http.Request, t series.T
 		}
 		sc := p.Group.Schedule(s)
 		p.First, p.Last = sc.After(params.start.Add(-1)), sc.AtOrBefore(params.end)
+		p.UntilNow = p.Last.Equal(sc.AtOrBefore(params.now))
 		if p.First.After(p.Last) {
 			return nil, series.Errorf(series.ErrInvalid, "the group has no evaluation between start and end, because its interval is %v", model.Duration(sc.Interval))
 		}
@@ -210,11 +205,11 @@ func (m *Manager) replayedGroup(w http.ResponseWriter, r *http.Request, t series
 
 // replayParams are the parameters of a replay request, other than those that name the group.
 type replayParams struct {
-	start, end time.Time
-	alerts     []string
-	index      int // -1 for any.
-	limit      int
-	holdFor    *time.Duration
+	start, end, now time.Time
+	alerts          []string
+	index           int // -1 for any.
+	limit           int
+	holdFor         *time.Duration
 }
 
 func (p *replayParams) selects(index int, d *spec.RuleDefinition) bool {
@@ -223,7 +218,7 @@ func (p *replayParams) selects(index int, d *spec.RuleDefinition) bool {
 
 func parseReplayParams(params url.Values) (p replayParams, err error) {
 	now := time.Now()
-	p = replayParams{end: now, alerts: params["alert"], index: -1, limit: defaultReplayAlerts}
+	p = replayParams{end: now, now: now, alerts: params["alert"], index: -1, limit: defaultReplayAlerts}
 	if p.start, err = timeParam(params, "start"); err != nil {
 		return p, err
 	}

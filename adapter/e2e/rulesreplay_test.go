@@ -183,11 +183,11 @@ func (m *missedAlerts) checkReplay(since time.Time) {
 		out, err := exec.CommandContext(m.t.Context(), adapterBinary, append(args, m.file, "--expect=same")...).CombinedOutput()
 		for _, want := range []string{
 			`DiskFull: never active\n.*Did you mean node_filesystem_avail_bytes\?`,
-			`QueueBacklog\{.*site="oslo"\}: firing .*\. Live: never active\.\n.*returned 0 series, and now 1: the stored samples have changed`,
+			`QueueBacklog\{.*site="oslo"\}: firing .*\. Live: no alert with these labels\.\n.*returned 0 series, and now 1: the stored samples have changed`,
 			`CheckoutErrors: failed .*in the replay\n.*found duplicate series for the match group \{pod="a"\}`,
 			`SlowPayments\{.*\}: pending .*, for at most \w+ of 1h`,
 			`HighLoad\{.*\}: firing .*\n(  .*\n)*.*a different definition of this rule ran`,
-			`PowerLost\{.*\}: firing .*\. Live: never active\.\n  There is no record of an evaluation`,
+			`PowerLost\{.*\}: firing .*\. Live: no alert with these labels\.\n  There is no record of an evaluation`,
 			`FAILED: QueueBacklog differs`,
 		} {
 			if err == nil || !regexp.MustCompile(want).Match(out) {

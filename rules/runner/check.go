@@ -9,13 +9,16 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql/parser"
 	promrules "github.com/prometheus/prometheus/rules"
+	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/internal/human"
 	"herringbone/rules/senders"
 	"herringbone/rules/spec"
 	"herringbone/storage/reason"
 	"herringbone/storage/restrict"
+	"herringbone/storage/series"
 )
 
 // This file finds alerting rules that look healthy, but lack data or have missed an alert. The checks have the lowest priority,
@@ -98,7 +101,7 @@ func (r *Runner) check(ctx context.Context) {
 		f, last, checkData := st.findings, st.Last, st.needsDataCheck()
 		r.state.Unlock()
 		if checkData {
-			r.inBackground(ctx, st, func(ctx context.Context) { r.checkData(ctx, st, last) })
+			r.runCheck(ctx, st, func(ctx context.Context) { r.checkData(ctx, st, last) })
 			changed = true
 		}
 		if !f.Round.Equal(round) && r.checkMissed(ctx, st, f, round, last) {
@@ -110,18 +113,24 @@ func (r *Runner) check(ctx context.Context) {
 	}
 }
 
-// inBackground runs the queries of one check, with a turn of the lanes of low priority.
-func (r *Runner) inBackground(ctx context.Context, st *ruleState, check func(context.Context)) {
-	t := turn{slots: r.env.BackgroundCapacity.slots, tenant: r.group.Tenant}
-	defer t.give()
+// runCheck attributes the queries of a check to the group, and survives a panic.
+func (r *Runner) runCheck(ctx context.Context, st *ruleState, check func(context.Context)) {
 	defer func() { // As in Runner.evaluate.
 		if p := recover(); p != nil {
 			r.log.Error("panic while checking a rule", "rule", st.Name(), "err", p, "stack", string(debug.Stack()))
 		}
 	}()
-	if t.take(ctx) {
-		check(r.group.AsSource(ctx))
+	check(r.group.AsSource(ctx))
+}
+
+// inBackground runs a query with a turn of the lanes of low priority.
+func (r *Runner) inBackground(ctx context.Context, query func() error) error {
+	t := turn{slots: r.env.BackgroundCapacity.slots, tenant: r.group.Tenant}
+	if !t.take(ctx) {
+		return ctx.Err()
 	}
+	defer t.give()
+	return query()
 }
 
 // checkData finds the selectors that left a rule without a result at a slot. Rules are often loaded before their senders start,
@@ -132,7 +141,11 @@ func (r *Runner) checkData(ctx context.Context, st *ruleState, slot time.Time) {
 	r.state.Lock()
 	st.findings.NextCheck = slot.Add(checkDataEvery)
 	r.state.Unlock()
-	reasons, err := r.env.Explain()(ctx, r.group.Tenant, restrict.Filter{}, st.Text, at, at, 0)
+	var reasons []reason.Reason
+	err := r.inBackground(ctx, func() (err error) {
+		reasons, err = r.env.Explain()(ctx, r.group.Tenant, restrict.Filter{}, st.Text, at, at, 0)
+		return err
+	})
 	if err != nil || r.host.CheckTenant(ctx, r.group) != nil {
 		return
 	}
@@ -202,9 +215,7 @@ func (r *Runner) checkMissed(ctx context.Context, st *ruleState, before Findings
 		if !r.sourcesOf(ctx, st).repaired(round) {
 			return false
 		}
-		p := newReplayer(&Replay{Group: r.group, Index: st.index, For: time.Duration(st.For), First: first, Last: last, Compare: true}, r.env, r.host)
-		r.inBackground(ctx, st, func(ctx context.Context) { p.run(ctx) })
-		missed, undecided = p.history.missed, p.history.undecided
+		r.runCheck(ctx, st, func(ctx context.Context) { missed, undecided = r.findMissed(ctx, st, first, last) })
 	}
 
 	r.state.Lock()
@@ -221,6 +232,23 @@ func (r *Runner) checkMissed(ctx context.Context, st *ruleState, before Findings
 		r.log.Warn("alerting rule has missed an alert because samples arrived late", "rule", st.Name(), "at", formatSlot(missed.at), "alert", shortText(missed.labels.String()))
 	}
 	return replayed
+}
+
+// findMissed replays slots. It returns the latest missed alert, and the slot from which the next round has to replay, if any.
+func (r *Runner) findMissed(ctx context.Context, st *ruleState, first, last time.Time) (missed missedAlert, undecided time.Time) {
+	p := newReplayer(&Replay{Group: r.group, Index: st.index, For: time.Duration(st.For), First: first, Last: last, Compare: true}, r.env, r.host)
+	engine := p.engine
+	p.isCheck = true
+	p.engine = func(ctx context.Context, t series.Tenant, expr string, start, end time.Time, step time.Duration, use func(parser.Value, annotations.Annotations) error) error {
+		return r.inBackground(ctx, func() error { return engine(ctx, t, expr, start, end, step, use) })
+	}
+	result := p.run(ctx)
+	undecided = p.history.undecided
+	if result.Incomplete != "" {
+		stopped := later(result.End, r.schedule.After(last.Add(-showMissedFor))) // An older alert would not be shown.
+		undecided = earlier(cmp.Or(undecided, stopped), stopped)
+	}
+	return p.history.missed, undecided
 }
 
 func shortText(text string) string { return human.Truncate(text, spec.MaxErrorBytes) }

@@ -23,7 +23,7 @@ import (
 const alertStateLabel = "alertstate"
 
 // Estimates of the memory for a track and for an entry of its lists.
-const trackBytes, spanBytes = 512, 384
+const trackBytes, spanBytes = 640, 384
 
 // track is the history of one alert.
 type track struct {
@@ -36,14 +36,15 @@ type track struct {
 
 // episode is zero while a track has none.
 type episode struct {
-	isOpen      bool
-	began       time.Time
-	uncertain   bool
-	absentSince time.Time // While it is uncertain.
-	divergence  *evidence // For the first one.
-	listed      bool      // It has a Difference.
-	firedAt     time.Time // In the replay, at a slot that was compared.
-	firedLive   bool
+	isOpen       bool
+	began        time.Time
+	uncertain    bool
+	absentSince  time.Time // While it is uncertain.
+	interruption evidence  // The first time that the live rule failed, did not run, or had another definition.
+	divergence   *evidence // For the first one.
+	listed       bool      // It has a Difference.
+	firedAt      time.Time // In the replay, at a slot that was compared.
+	firedLive    bool
 }
 
 // liveSeries is the unread part of a series of ALERTS.
@@ -207,6 +208,7 @@ func (c *comparison) observe(slot time.Time, at int64, returned int, failure err
 	keepsState := failure != nil || live.outcome.failed()
 	c.open = slices.DeleteFunc(c.open, func(t *track) bool {
 		t.began = cmp.Or(t.began, slot)
+		t.firedLive = t.firedLive || t.live == promrules.StateFiring // Even if the record is still on its way.
 		if t.uncertain && failure == nil {
 			t.updateCertainty(slot, c.keepFor)
 		}
@@ -274,12 +276,17 @@ func (t *track) differs() bool {
 }
 
 func (c *comparison) compare(t *track, slot time.Time, replayed outcome) {
-	t.firedLive = t.firedLive || t.live == promrules.StateFiring
+	since := t.began.Add(-c.interval)
+	c.records.noteInterruption(&t.interruption, since)
 	if !t.differs() {
 		return
 	}
 	if t.divergence == nil {
-		t.divergence = new(c.records.explain(slot, t.began.Add(-c.interval), replayed))
+		t.divergence = new(c.records.explain(slot, since, replayed))
+		postponed := t.replay == promrules.StateFiring && t.live == promrules.StatePending
+		if postponed && t.interruption.cause != "" { // A later record can differ because of any other alert.
+			*t.divergence = t.interruption
+		}
 	}
 	if t.replay == promrules.StateFiring {
 		t.firedAt = cmp.Or(t.firedAt, slot)

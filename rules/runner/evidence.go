@@ -35,7 +35,7 @@ func (e *evidence) String() string {
 	}
 	switch {
 	case e.cause == CauseNoRecord:
-		return fmt.Sprintf("There is no record of an evaluation at %s.", at)
+		return fmt.Sprintf("There is no record of an evaluation at %s with this name, group and labels.", at)
 	case e.cause == CauseEdited:
 		return fmt.Sprintf("At %s a different definition of this rule ran.%s", at, since)
 	case e.cause == CauseFailed:
@@ -118,6 +118,14 @@ func (live record) differsFrom(replayed outcome) Cause {
 		return CauseFailed
 	}
 	return CauseChanged
+}
+
+// noteInterruption keeps the first evidence since a time that concerns all alerts of the rule, which a count does not.
+func (r *recordReader) noteInterruption(first *evidence, since time.Time) {
+	isFirst := first.cause == "" || first.slot.Equal(r.latest.slot)
+	if isFirst && r.latest.cause != CauseChanged && !r.latest.until.Before(since) {
+		*first = r.latest
+	}
 }
 
 // explain returns the evidence for a divergence at the current slot. It can be as old as since, because a missed evaluation

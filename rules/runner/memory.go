@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"errors"
 	"sync"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -46,12 +47,19 @@ type allowance struct {
 
 const replayLane = -1
 
+// replayAllowances is how many full allowances the replays of all tenants can use together.
+const replayAllowances = 2
+
+// errReplayMemory ends a replay. It says nothing about the rule, because the live lane has its own allowance.
+var errReplayMemory = errors.New("the replay needs too much memory: choose a shorter range or a rule with fewer alerts, or retry when fewer replays are running")
+
 // StateMemory accounts for the state of stored groups. It is safe for concurrent use.
 type StateMemory struct {
 	limit int64 // Per allowance.
 
-	mu   sync.Mutex
-	used map[allowance]int64
+	mu      sync.Mutex
+	used    map[allowance]int64
+	replays int64 // The sum over all tenants.
 }
 
 // NewStateMemory limits each allowance to a number of bytes.
@@ -66,11 +74,15 @@ func (m *StateMemory) reserve(t series.Tenant, r *rule, n int64) error {
 	if n <= r.reserved {
 		return nil
 	}
-	a := allowance{t, r.lane}
-	if m.used[a]+n-r.reserved > m.limit {
+	more := n - r.reserved
+	overLimit := m.used[allowance{t, r.lane}]+more > m.limit
+	if r.lane == replayLane && (overLimit || m.replays+more > replayAllowances*m.limit) {
+		return errReplayMemory
+	}
+	if overLimit {
 		return series.Errorf(series.ErrLimit, "the alerts and recorded series of the tenant's rules would exceed the limit of %s of memory: aggregate their results, or remove rules", human.Bytes(m.limit))
 	}
-	m.used[a], r.reserved = m.used[a]+n-r.reserved, n
+	m.setLocked(t, r, n)
 	return nil
 }
 
@@ -78,6 +90,13 @@ func (m *StateMemory) reserve(t series.Tenant, r *rule, n int64) error {
 func (m *StateMemory) set(t series.Tenant, r *rule, n int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.setLocked(t, r, n)
+}
+
+func (m *StateMemory) setLocked(t series.Tenant, r *rule, n int64) {
+	if r.lane == replayLane {
+		m.replays += n - r.reserved
+	}
 	a := allowance{t, r.lane}
 	m.used[a], r.reserved = m.used[a]+n-r.reserved, n
 	if m.used[a] == 0 {

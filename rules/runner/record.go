@@ -78,13 +78,6 @@ func (t *task) outcome() outcome {
 	return failureOf(t.rule.err)
 }
 
-// The labels of a record.
-const (
-	ruleNameLabel    = "rule_name"
-	ruleIDLabel      = "rule_id"
-	ruleVersionLabel = "rule_version"
-)
-
 // RuleID identifies a rule for as long as it keeps its alerts. It is stored, so its inputs must not change.
 func RuleID(g *spec.Group, d *spec.RuleDefinition) string {
 	return fmt.Sprintf("%016x", xxhash.Sum64String(g.ID+d.Key))
@@ -98,8 +91,8 @@ func ruleVersion(d *spec.RuleDefinition, sc spec.Schedule) string {
 
 func recordKey(g *spec.Group, d *spec.RuleDefinition, sc spec.Schedule) []byte {
 	return series.AppendKey(nil, labels.FromStrings(
-		labels.MetricName, series.RuleResultMetric, ruleNameLabel, human.Truncate(d.Name(), spec.MaxNameBytes),
-		ruleIDLabel, RuleID(g, d), ruleVersionLabel, ruleVersion(d, sc)))
+		labels.MetricName, series.RuleResultMetric, series.RuleNameLabel, human.Truncate(d.Name(), spec.MaxNameBytes),
+		series.RuleIDLabel, RuleID(g, d), series.RuleVersionLabel, ruleVersion(d, sc)))
 }
 
 const (
@@ -108,7 +101,8 @@ const (
 	// maxRecordDelay is how long a record waits to share a write, which costs as much as several simple rules. It waits
 	// less if its group's interval is shorter.
 	maxRecordDelay = 30 * time.Second
-	// maxQueuedRecords bounds the memory of a node whose writes fail. Further records are dropped.
+	// maxQueuedRecords bounds the memory of a node whose writes fail. A tenant's records are dropped once it has as many
+	// as there is room left, so that it leaves room for the others.
 	maxQueuedRecords = 250_000
 )
 
@@ -120,7 +114,8 @@ type Recorder struct {
 
 	mu     sync.Mutex
 	queues map[recordOwner]*recordQueue
-	queued int
+	queued map[recordOwner]int // Including those that are being written.
+	total  int
 }
 
 // recordOwner tells a deleted tenant from a new one with the same name.
@@ -137,17 +132,17 @@ type recordQueue struct {
 
 // NewRecorder returns a Recorder that discards all records if sink is nil.
 func NewRecorder(sink series.Sink, host Host) *Recorder {
-	return &Recorder{sink: sink, host: host, writing: semaphore.NewWeighted(1), queues: map[recordOwner]*recordQueue{}}
+	return &Recorder{sink: sink, host: host, writing: semaphore.NewWeighted(1), queues: map[recordOwner]*recordQueue{}, queued: map[recordOwner]int{}}
 }
 
 // add queues a record. It does not block.
 func (c *Recorder) add(g *spec.Group, sc spec.Schedule, key []byte, slot time.Time, o outcome) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.sink == nil || c.queued >= maxQueuedRecords {
+	owner, due := recordOwner{g.Tenant, g.Deletion}, time.Now().Add(min(sc.Interval, maxRecordDelay))
+	if c.sink == nil || c.queued[owner] >= maxQueuedRecords-c.total {
 		return
 	}
-	owner, due := recordOwner{g.Tenant, g.Deletion}, time.Now().Add(min(sc.Interval, maxRecordDelay))
 	q := c.queues[owner]
 	if q == nil {
 		q = &recordQueue{group: g, batch: series.Batch{Origin: series.OriginSelf}, due: due}
@@ -156,7 +151,8 @@ func (c *Recorder) add(g *spec.Group, sc spec.Schedule, key []byte, slot time.Ti
 	q.due = earlier(q.due, due)
 	q.batch.Entries = append(q.batch.Entries, series.Entry{Key: key, Samples: 1})
 	q.batch.Samples = append(q.batch.Samples, series.Sample{T: slot.Add(-sc.Offset).UnixMilli(), V: float64(o)})
-	c.queued++
+	c.queued[owner]++
+	c.total++
 }
 
 // Flush writes the records that are due. Those that fail with a temporary error stay queued.
@@ -201,7 +197,11 @@ func (c *Recorder) settle(owner recordOwner, q *recordQueue, retry bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !retry {
-		c.queued -= len(q.batch.Samples)
+		c.total -= len(q.batch.Samples)
+		c.queued[owner] -= len(q.batch.Samples)
+		if c.queued[owner] == 0 {
+			delete(c.queued, owner)
+		}
 		return
 	}
 	if newer := c.queues[owner]; newer != nil {

@@ -36,6 +36,7 @@ type Replay struct {
 	Index       int
 	For         time.Duration // Replaces the rule's.
 	First, Last time.Time     // Slots of the group.
+	UntilNow    bool          // Last was the latest slot at the time of the request.
 	Compare     bool          // The rule is loaded, and the caller may see its history.
 	Filter      restrict.Filter
 	Graph       *Graph          // The rules that the caller may know of.
@@ -54,11 +55,6 @@ func (p *Replay) begin(sc spec.Schedule) time.Time {
 func (p *Replay) Slots(s *spec.Settings) int {
 	sc := p.Group.Schedule(s)
 	return int(p.Last.Sub(p.begin(sc))/sc.Interval) + 1
-}
-
-// Version returns the rule_version of the replayed rule.
-func (p *Replay) Version(s *spec.Settings) string {
-	return ruleVersion(p.definition(), p.Group.Schedule(s))
 }
 
 // definition returns the rule as it is replayed. Annotations decide nothing, and can be expensive.
@@ -124,6 +120,7 @@ type replayer struct {
 	schedule spec.Schedule
 	engine   QueryFunc
 	version  string
+	isCheck  bool // Nobody waits for the result, so a query that times out is neither repeated nor halved.
 
 	rule      *rule // It lives across all chunks.
 	templated bool  // The labels of an alert can change although its series stays the same.
@@ -141,7 +138,7 @@ func newReplayer(p *Replay, env *Env, host Host) *replayer {
 		r.engine = env.RestrictedEngine(p.Filter)
 	}
 	r.schedule, r.templated = p.Group.Schedule(r.settings), strings.Contains(d.LabelSet.String(), "{{")
-	r.version = p.Version(r.settings)
+	r.version = ruleVersion(d, r.schedule)
 	r.history = newComparison(p.First, r.schedule.Interval, time.Duration(d.KeepFiringFor))
 	r.restart(d)
 	return r
@@ -199,7 +196,7 @@ func (r *replayer) replay(ctx context.Context, first time.Time, n int) error {
 			r.history.skip(first, last, err)
 			r.restart(r.rule.RuleDefinition)
 			return nil
-		case n == 1 || !smallerMayWork(ctx, err):
+		case n == 1 || !smallerMayWork(ctx, err) || r.isCheck && timedOut(err):
 			return err
 		}
 	}
@@ -244,7 +241,7 @@ func (r *replayer) evaluate(ctx context.Context, c *chunk) error {
 
 // eval is the live lane's evaluation with a prepared result. Only the queries of templates run.
 func (r *replayer) eval(ctx context.Context, slot time.Time, v promql.Vector) error {
-	return retry(ctx, Temporary, func() error {
+	return retry(ctx, r.worthRepeating, func() error {
 		prepared := true
 		e := &evaluation{
 			Settings: r.settings, slot: slot, offset: r.schedule.Offset, limit: r.Group.Limit, tenant: r.Group.Tenant,
@@ -276,14 +273,12 @@ func (r *replayer) checkBounds(failure error) error {
 	return r.reserve()
 }
 
-var errReplayMemory = errors.New("the replay needs too much memory: choose a shorter range, or a rule with fewer alerts")
-
 func (r *replayer) reserve() error {
 	needed := r.chunkBytes + r.history.bytes
-	if needed > r.held.reserved && r.env.Memory.reserve(r.Group.Tenant, r.held, needed) != nil {
-		return errReplayMemory
+	if needed <= r.held.reserved { // This runs at each slot, and saves the lock.
+		return nil
 	}
-	return nil
+	return r.env.Memory.reserve(r.Group.Tenant, r.held, needed)
 }
 
 // explain adds why the rule returned nothing in its last chunk.
@@ -304,6 +299,8 @@ func (r *replayer) explain(ctx context.Context, result *Replayed) {
 		result.Notes = append(result.Notes, "The reason could not be determined: "+spec.Shorten(err).Error())
 		return
 	}
-	result.Reasons = reasons
-	result.Warnings = cannotFire(reasons, r.rule.RuleDefinition, r.settings, r.Graph.writersIn(r.Group.Tenant))
+	result.Reasons, result.ReasonsStart = reasons, start
+	if r.UntilNow { // A sender that was missing in the past may exist by now.
+		result.Warnings = cannotFire(reasons, r.rule.RuleDefinition, r.settings, r.Graph.writersIn(r.Group.Tenant))
+	}
 }

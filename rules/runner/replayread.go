@@ -66,12 +66,12 @@ func (r *replayer) readLive(ctx context.Context, c *chunk, end time.Time) error 
 		window := &parser.MatrixSelector{VectorSelector: selector, Range: time.Duration(c.slots) * r.schedule.Interval}
 		return r.read(ctx, c, window.String(), end, end, 0)
 	}
-	records, err := raw(series.RuleResultMetric, &labels.Matcher{Name: ruleIDLabel, Value: RuleID(r.Group, r.rule.RuleDefinition)})
+	records, err := raw(series.RuleResultMetric, &labels.Matcher{Name: series.RuleIDLabel, Value: RuleID(r.Group, r.rule.RuleDefinition)})
 	if err != nil {
 		return err
 	}
 	for _, s := range records {
-		if s.Metric.Get(ruleVersionLabel) == r.version {
+		if s.Metric.Get(series.RuleVersionLabel) == r.version {
 			c.records = append(c.records, s)
 		} else {
 			c.otherVersions = append(c.otherVersions, s)
@@ -108,7 +108,7 @@ func (r *replayer) read(ctx context.Context, c *chunk, expr string, start, end t
 		m = cloneMatrix(m)
 		return nil
 	}
-	worthRepeating := func(err error) bool { return Temporary(err) && (c.slots == 1 || !timedOut(err)) } // Otherwise it is halved.
+	worthRepeating := func(err error) bool { return r.worthRepeating(err) && (c.slots == 1 || !timedOut(err)) } // Otherwise it is halved.
 	err = retry(ctx, worthRepeating, func() error { return r.engine(ctx, r.Group.Tenant, expr, start, end, step, use) })
 	if err != nil {
 		return nil, err
@@ -137,6 +137,10 @@ func endsReplay(err error) bool {
 // smallerMayWork reports whether the halves of a failed chunk are worth trying.
 func smallerMayWork(ctx context.Context, err error) bool {
 	return ctx.Err() == nil && (!endsReplay(err) || timedOut(err) || errors.Is(err, errReplayMemory))
+}
+
+func (r *replayer) worthRepeating(err error) bool {
+	return Temporary(err) && (!r.isCheck || !timedOut(err))
 }
 
 // retry repeats f while it fails with an error that is worth it.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
+	promrules "github.com/prometheus/prometheus/rules"
 
 	"herringbone/storage/reason"
 )
@@ -33,9 +34,10 @@ type Replayed struct {
 	Skipped      []Span `json:"skipped,omitempty"` // Not compared, because raw samples were dropped.
 	Truncated    bool   `json:"truncated,omitempty"`
 
-	Reasons  []reason.Reason `json:"reasons,omitempty"` // If it was never active.
-	Warnings []string        `json:"warnings,omitempty"`
-	Notes    []string        `json:"notes,omitempty"`
+	Reasons      []reason.Reason `json:"reasons,omitempty"`     // If it was never active.
+	ReasonsStart time.Time       `json:"reasonsStart,omitzero"` // The reasons are about the slots from here to End.
+	Warnings     []string        `json:"warnings,omitempty"`
+	Notes        []string        `json:"notes,omitempty"`
 }
 
 // ReplayedAlert is the history of one label set.
@@ -44,7 +46,7 @@ type ReplayedAlert struct {
 	Replay      []Span        `json:"replay,omitempty"`
 	Live        []Span        `json:"live,omitempty"`
 	Differences []Difference  `json:"differences,omitempty"`
-	Truncated   bool          `json:"truncated,omitempty"` // One of its lists has lost its oldest entries.
+	Truncated   bool          `json:"truncated,omitempty"` // One of its lists has lost old entries, but not its latest firing one.
 }
 
 // Span is a run of slots, including End.
@@ -98,6 +100,10 @@ func extend(list []Span, s Span, previous time.Time, truncated *bool) []Span {
 			last.End = s.End
 			return list
 		}
+	}
+	firing := func(s Span) bool { return s.State == promrules.StateFiring.String() }
+	if len(list) == maxSpans && firing(list[0]) && !slices.ContainsFunc(list[1:], firing) {
+		list[1] = list[0] // The list must still show that the alert has fired.
 	}
 	return appendLatest(list, s, truncated)
 }

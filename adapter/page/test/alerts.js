@@ -68,13 +68,15 @@ visit('History replays a rule, and says why it differs or was never active', '-/
     await typo.getByRole('group', { name: 'History of Typo' }).filter({ hasText: /never active in this time range.*No metric named queue_backlg/s }).waitFor();
 
     const { groups } = await api(`${base}api/v1/rules?rule_name[]=Backlog`);
-    await store([[`RULE_RESULT{rule_id="${groups[0].rules[0].id}",rule_name="Backlog"}`, -1, 3 * 3600]]);
+    // Only the node can write RULE_RESULT, so the page's query reads an old failure from another metric.
+    await store([[`OLD_RESULT{rule_id="${groups[0].rules[0].id}",rule_name="Backlog"}`, -1, 3 * 3600]]);
+    await page.route('**/api/v1/query', (route) => route.continue({ postData: route.request().postData().replace('RULE_RESULT', 'OLD_RESULT') }));
     await page.goto(`${base}alerts?show=failed`);
     const backlog = page.getByRole('region', { name: 'Backlog', exact: true });
     await backlog.getByText('failed in the last 24 hours because of duplicate series').waitFor();
     await backlog.getByRole('button', { name: 'History' }).click();
     await backlog.getByRole('button', { name: '1h' }).click();
-    await backlog.getByRole('listitem').filter({ hasText: /<b>oslo<\/b>.*Replay: fired once\. Live: never active/s }).waitFor();
+    await backlog.getByRole('listitem').filter({ hasText: /<b>oslo<\/b>.*Replay: fired once\. Live: no alert with these labels/s }).waitFor();
     await accessible(page);
 
     const replayWith = async (duration) => {

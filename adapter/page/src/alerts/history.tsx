@@ -75,6 +75,9 @@ function Result({ replayed, ruleLabels }: { replayed: Replayed; ruleLabels?: Lab
       {replayed.incomplete && <p className="note bad">The replay is incomplete: {replayed.incomplete}</p>}
       <Notes texts={replayed.warnings ?? []} />
       {alerts.length === 0 && <Empty>{hasGaps ? 'The rule was never active in the evaluations that succeeded.' : 'The rule was never active in this time range.'}</Empty>}
+      {replayed.reasons && replayed.reasonsStart && secondsOf(replayed.reasonsStart) > secondsOf(replayed.start) && (
+        <p className="quiet">Only the end of the range is explained, from <Time at={replayed.reasonsStart} /> to <Time at={replayed.end} />:</p>
+      )}
       {replayed.reasons?.map(({ text }, i) => <p key={i}>{text}</p>)}
       <Periods name="Failed in the replay" items={failures.map((f) => [f, f.message])} />
       <Periods name="Failed live" items={liveFailures.map((f) => [f, f.class])} />
@@ -116,7 +119,7 @@ function AlertHistory({ alert, replayed, ruleLabels }: { alert: ReplayedAlert; r
         {!!alert.differences?.length && <span className="alert-state pending">differs</span>}
         {ownLabels(alert.labels, ruleLabels)}
         <span className="statistics">
-          Replay: {outcomeOf(alert.replay, replayed.interval, replayed.for)}.{replayed.compared && ` Live: ${outcomeOf(alert.live, replayed.interval)}.`}
+          Replay: {outcomeOf(alert.replay, replayed.interval, replayed.for)}.{replayed.compared && ` Live: ${alert.live ? outcomeOf(alert.live, replayed.interval) : 'no alert with these labels'}.`}
           {alert.replay?.some((e) => e.uncertain) && ' The pale states depend on times before the replay.'}
           {alert.truncated && ' It changed so often that only its latest states are shown and counted.'}
         </span>

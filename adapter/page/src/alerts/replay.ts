@@ -40,6 +40,8 @@ export interface Replayed extends Span {
   /** The oldest entries of these four lists are left out. */
   truncated?: boolean;
   reasons?: { text: string }[];
+  /** The reasons are about the evaluations from here to the end. */
+  reasonsStart?: string;
   warnings?: string[];
   notes?: string[];
 }
