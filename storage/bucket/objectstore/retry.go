@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"time"
 
@@ -15,7 +16,8 @@ import (
 //
 // A call has Options.Patience for its attempts and the pauses between them. Requests share a link of unknown speed, so time in
 // which data arrives does not count: neither that of the call's own download, nor its wait for a slot behind other downloads.
-// The pauses always count, so the number of attempts is bounded.
+// The pauses always count, so the number of attempts is bounded. An upload is not cancelled while it sends data. That does not
+// move the deadline of its call, because buffers accept data even if the store is down.
 
 const (
 	// The pause between attempts doubles from the first to the longest.
@@ -26,7 +28,7 @@ const (
 
 	// An attempt may go without progress for this long, or for a third of Options.Patience.
 	answer = 10 * time.Second
-	// It gets more time according to its size, at this many bytes per second. The progress of an upload is not visible.
+	// It gets more time according to its size, at this many bytes per second, because buffers hide the end of an upload.
 	slowest = 256 << 10
 	// lastChance is the time for an attempt that starts at the deadline of its call.
 	lastChance = time.Second
@@ -186,8 +188,10 @@ func (c *call) discountWait(counted *time.Time) bool {
 func (c *call) send(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	watchdog := time.AfterFunc(min(c.stall, max(time.Until(c.deadline), lastChance)), func() { cancel(errStalled) })
+	allowed := min(c.stall, max(time.Until(c.deadline), lastChance))
+	watchdog := time.AfterFunc(allowed, func() { cancel(errStalled) })
 	defer watchdog.Stop()
+	ctx = context.WithValue(ctx, sendingKey{}, func() { watchdog.Reset(allowed) })
 	last := time.Now()
 	err := c.request(context.WithValue(ctx, progressKey{}, func() {
 		now := time.Now()
@@ -217,4 +221,25 @@ func reportProgress(ctx context.Context) {
 	if report, ok := ctx.Value(progressKey{}).(func()); ok {
 		report()
 	}
+}
+
+type sendingKey struct{}
+
+// watched returns a body that keeps the attempt of a context alive while it is being sent. Any goroutine may read it.
+func (b *Body) watched(ctx context.Context) Body {
+	watched := *b
+	if keepAlive, ok := ctx.Value(sendingKey{}).(func()); ok {
+		watched.Content = watchedContent{b.Content, keepAlive}
+	}
+	return watched
+}
+
+type watchedContent struct {
+	content   io.ReaderAt
+	keepAlive func()
+}
+
+func (c watchedContent) ReadAt(p []byte, off int64) (int, error) {
+	c.keepAlive()
+	return c.content.ReadAt(p, off)
 }

@@ -236,7 +236,7 @@ func (s *Store) Put(ctx context.Context, name string, content io.ReaderAt, size 
 	} else {
 		var b Body
 		if b, err = body(content, 0, size, writer); err == nil {
-			err = s.try(ctx, "put", name, int(size), func(ctx context.Context) error { return s.client().Put(ctx, name, b) })
+			err = s.try(ctx, "put", name, int(size), func(ctx context.Context) error { return s.client().Put(ctx, name, b.watched(ctx)) })
 		}
 	}
 	if !errors.Is(err, bucket.ErrExists) {
@@ -311,7 +311,7 @@ func (s *Store) parts(ctx context.Context, m multipart, name, upload string, con
 		}
 		var tag string
 		err = s.try(ctx, "put", name, int(b.Size), func(ctx context.Context) (err error) {
-			tag, err = m.PutPart(ctx, name, upload, len(tags)+1, b)
+			tag, err = m.PutPart(ctx, name, upload, len(tags)+1, b.watched(ctx))
 			return err
 		})
 		if err != nil {
