@@ -11,6 +11,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 	promlabels "github.com/prometheus/prometheus/model/labels"
+	"golang.org/x/sync/semaphore"
 
 	"herringbone/internal/instrument"
 	"herringbone/internal/work"
@@ -25,29 +26,58 @@ const (
 	// filesInFlight is how many files a flush has in progress. Options.FlushWorkers of them are being encoded or verified. The
 	// others wait for their upload or fsync, and hold only small buffers.
 	filesInFlight = 16
+	// bytesInFlight bounds the files that are uploaded together, and a larger one is uploaded alone. Network buffers hide the progress
+	// of so few bytes, so together they must fit in the timeout of one request, also on a slow link.
+	bytesInFlight = 2 << 20
 	// collectEarlyFrom is the size of a generation whose flush is worth additional garbage collections.
 	collectEarlyFrom = 128 << 20
 )
 
-// flushTask writes one partition of a tenant, or its exemplars.
+// uploads commits the objects of one attempt to flush.
+type uploads struct {
+	bytes *semaphore.Weighted
+	fail  context.CancelCauseFunc // Cancels all tasks.
+}
+
+func newUploads(fail context.CancelCauseFunc) *uploads {
+	return &uploads{bytes: semaphore.NewWeighted(bytesInFlight), fail: fail}
+}
+
+// commit cancels the other tasks at once if it fails. Its own task returns only when it has a core again, and until then the others
+// would encode files in vain.
+func (u *uploads) commit(ctx context.Context, w bucket.Writer, f *manifest.File) error {
+	weight := min(f.Size, bytesInFlight)
+	if err := u.bytes.Acquire(ctx, weight); err != nil {
+		return err
+	}
+	defer u.bytes.Release(weight)
+	err := w.Commit()
+	if err != nil {
+		u.fail(fmt.Errorf("commit object %s: %w", f.Name, err))
+	}
+	return err
+}
+
+// flushTask writes the files of one partition key of a tenant, or its exemplars. The days of a key have mostly the same series, and
+// an open file needs memory for each, so they are written one after the other.
 type flushTask struct {
-	tenant    *head.Tenant
-	partition *partition // nil for the exemplars.
-	options   block.Options
-	fieldSet  int64
+	tenant     *head.Tenant
+	partitions []partition     // None for the exemplars.
+	options    []block.Options // For each partition.
+	fieldSet   int64
 
 	files   []manifest.File // Also after an error.
 	counted samplesByDay
 }
 
-func (t *flushTask) seriesCount() int {
-	if t.partition == nil {
-		return 0
+func (t *flushTask) seriesCount() (n int) {
+	for _, p := range t.partitions {
+		n += len(p.series)
 	}
-	return len(t.partition.series)
+	return n
 }
 
-// writeFiles returns the files written so far also when it fails, in the order of their tenants and partitions. It counts what is
+// writeFiles returns the files written so far also when it fails, in the order of their tenants and partition keys. It counts what is
 // in them.
 func (s *Store) writeFiles(ctx context.Context, g *generation, counted *samplesByDay) (files []manifest.File, err error) {
 	if g.Bytes() >= collectEarlyFrom {
@@ -64,9 +94,19 @@ func (s *Store) writeFiles(ctx context.Context, g *generation, counted *samplesB
 	}
 	// The largest partition determines how long the flush takes, so it starts first.
 	queue := slices.SortedStableFunc(slices.Values(tasks), func(a, b *flushTask) int { return b.seriesCount() - a.seriesCount() })
-	err = work.EachWaiting(ctx, s.opts.flushWorkers(), filesInFlight, len(queue), func(ctx context.Context, i int) error {
-		return s.writeTask(ctx, queue[i])
+	writing, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	u := newUploads(fail)
+	err = work.EachWaiting(writing, s.opts.flushWorkers(), filesInFlight, len(queue), func(ctx context.Context, i int) error {
+		err := s.writeTask(ctx, u, queue[i])
+		if err != nil {
+			fail(err)
+		}
+		return err
 	})
+	if err != nil && ctx.Err() == nil {
+		err = context.Cause(writing) // The other tasks were only cancelled.
+	}
 	for _, t := range tasks {
 		files = append(files, t.files...)
 		counted.merge(&t.counted)
@@ -92,43 +132,51 @@ func (s *Store) flushTasks(ctx context.Context, m *head.Tenant) (tasks []*flushT
 			return nil, err
 		}
 	}
+	byKey := map[string]*flushTask{}
 	for _, p := range partitions {
-		// The small partitions of a large tenant add little to its size, so they are not worth extra CPU time.
-		t := &flushTask{tenant: m, partition: &p, options: block.LevelOptions(0).ForSeries(max(len(p.series), total/len(partitions)))}
-		t.options.Spellings, t.options.BlockSeries = spellings, cmp.Or(s.opts.BlockSeries, block.DefaultBlockSeries)
-		if iceberg {
-			t.options.Iceberg, t.options.Fields, t.fieldSet = true, fields.List(), fields.Set()
+		t := byKey[p.key]
+		if t == nil {
+			t = &flushTask{tenant: m}
+			byKey[p.key], tasks = t, append(tasks, t)
 		}
-		tasks = append(tasks, t)
+		// The small partitions of a large tenant add little to its size, so they are not worth extra CPU time.
+		o := block.LevelOptions(0).ForSeries(max(len(p.series), total/len(partitions)))
+		o.Spellings, o.BlockSeries = spellings, cmp.Or(s.opts.BlockSeries, block.DefaultBlockSeries)
+		if iceberg {
+			o.Iceberg, o.Fields, t.fieldSet = true, fields.List(), fields.Set()
+		}
+		t.partitions, t.options = append(t.partitions, p), append(t.options, o)
 	}
 	return append(tasks, &flushTask{tenant: m}), nil
 }
 
-func (s *Store) writeTask(ctx context.Context, t *flushTask) (err error) {
+func (s *Store) writeTask(ctx context.Context, u *uploads, t *flushTask) (err error) {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if t.partition == nil {
-		t.files, err = s.writeExemplars(ctx, t.tenant)
+	if len(t.partitions) == 0 {
+		t.files, err = s.writeExemplars(ctx, u, t.tenant)
 		if err != nil {
 			return fmt.Errorf("write exemplars: %w", err)
 		}
 		return nil
 	}
-	f, err := s.writePartition(ctx, t.tenant.ID, *t.partition, t.options, &t.counted)
-	if err != nil {
-		return fmt.Errorf("write partition %q of %v: %w", t.partition.key, t.partition.unit, err)
-	}
-	if f != nil {
-		f.FieldSet = t.fieldSet
-		t.files = []manifest.File{*f}
+	for i, p := range t.partitions {
+		f, err := s.writePartition(ctx, u, t.tenant.ID, p, t.options[i], &t.counted)
+		if err != nil {
+			return fmt.Errorf("write partition %q of %v: %w", p.key, p.unit, err)
+		}
+		if f != nil {
+			f.FieldSet = t.fieldSet
+			t.files = append(t.files, *f)
+		}
 	}
 	return nil
 }
 
 // writeExemplars writes a memory's exemplars, one file a day, or a larger unit as
 // for samples. It returns the files written so far also when it fails.
-func (s *Store) writeExemplars(ctx context.Context, m *head.Tenant) ([]manifest.File, error) {
+func (s *Store) writeExemplars(ctx context.Context, u *uploads, m *head.Tenant) ([]manifest.File, error) {
 	rows := map[int64]int64{}
 	var all []*head.Chunks                  // Those with exemplars.
 	var dated []map[int64][]series.Exemplar // Read once: Restore may add to them.
@@ -164,7 +212,7 @@ func (s *Store) writeExemplars(ctx context.Context, m *head.Tenant) ([]manifest.
 	for i, list := range byUnit {
 		byUnit[i] = nil // Not held during the upload, while other tenants' exemplars are read.
 		slices.SortFunc(list, func(a, b series.ExemplarSeries) int { return series.Compare(a.Labels, b.Labels) })
-		f, err := s.writeObject(ctx, m.ID, partition{unit: units[i]}, manifest.Exemplars, func(w io.Writer) (block.Meta, error) {
+		f, err := s.writeObject(ctx, u, m.ID, partition{unit: units[i]}, manifest.Exemplars, func(w io.Writer) (block.Meta, error) {
 			return block.WriteExemplars(w, list, block.Options{Flushed: true, CatalogVersion: s.catalog.Snapshot().Version()})
 		})
 		if err != nil {
@@ -191,18 +239,18 @@ func (s *Store) flushUrgent() bool {
 // paceFlush lets requests go first, unless the flush is urgent. Even then it waits for its own garbage to be collected.
 func (s *Store) paceFlush(ctx context.Context, pace *work.Pace) error {
 	if s.flushUrgent() {
-		return work.AwaitCollection(ctx)
+		return cmp.Or(ctx.Err(), work.AwaitCollection(ctx))
 	}
 	return pace.Step()
 }
 
 // writePartition writes one level-0 file. It returns nil if there was nothing to
 // write.
-func (s *Store) writePartition(ctx context.Context, t series.Tenant, p partition, o block.Options, counted *samplesByDay) (*manifest.File, error) {
+func (s *Store) writePartition(ctx context.Context, u *uploads, t series.Tenant, p partition, o block.Options, counted *samplesByDay) (*manifest.File, error) {
 	names, labelCount := labelNames(p)
 	o.Labels, o.Writer = names, s.opts.Node
 	o.CatalogVersion, o.Flushed = s.catalog.Snapshot().Version(), true
-	return s.writeObject(ctx, t, p, manifest.Samples, func(w io.Writer) (block.Meta, error) {
+	return s.writeObject(ctx, u, t, p, manifest.Samples, func(w io.Writer) (block.Meta, error) {
 		bw, err := block.NewWriter(w, o)
 		if err != nil {
 			return block.Meta{}, err
@@ -230,7 +278,7 @@ func (s *Store) writePartition(ctx context.Context, t series.Tenant, p partition
 }
 
 // writeObject makes one object, filled by fill, and describes it.
-func (s *Store) writeObject(ctx context.Context, t series.Tenant, p partition, kind manifest.Kind, fill func(io.Writer) (block.Meta, error)) (_ *manifest.File, err error) {
+func (s *Store) writeObject(ctx context.Context, u *uploads, t series.Tenant, p partition, kind manifest.Kind, fill func(io.Writer) (block.Meta, error)) (_ *manifest.File, err error) {
 	id := ulid.Make().String()
 	name := series.ObjectName(t, kind, p.unit.Day, p.unit.Days, p.key, 0, id)
 	ctx, span := instrument.Step(ctx, "write file")
@@ -256,7 +304,7 @@ func (s *Store) writeObject(ctx context.Context, t series.Tenant, p partition, k
 		MinName: meta.MinName, MaxName: meta.MaxName,
 		Writer: s.opts.Node, Created: s.now().UnixMilli(),
 	}
-	err = work.Wait(ctx, w.Commit)
+	err = work.Wait(ctx, func() error { return u.commit(ctx, w, f) })
 	if err == nil {
 		err = s.reopen(ctx, f)
 	}

@@ -71,7 +71,7 @@ func withGatedFlush(t *testing.T, workers int, check func(*testing.T, *gatedFlus
 }
 
 func TestFlushBoundsEncodingAndUploads(t *testing.T) {
-	for workers, want := range map[int]int64{0: 1, 2: 2, 16: maxFlushWorkers} {
+	for workers, want := range map[int]int64{0: 1, 2: 2, 16: MaxFlushWorkers} {
 		withGatedFlush(t, workers, func(t *testing.T, f *gatedFlush) {
 			if got := f.created.Load(); got != want {
 				t.Errorf("%d workers encode %d files, want %d", workers, got, want)
@@ -101,9 +101,14 @@ func TestFlushBoundsEncodingAndUploads(t *testing.T) {
 
 // The caller deletes the files, so none may be finished after the return.
 func TestFailedFlushReturnsTheFilesOfAllWorkers(t *testing.T) {
-	withGatedFlush(t, maxFlushWorkers, func(t *testing.T, f *gatedFlush) {
+	withGatedFlush(t, MaxFlushWorkers, func(t *testing.T, f *gatedFlush) {
 		failure := errors.New("upload failed")
 		close(f.mayWrite)
+		synctest.Wait()
+		const done = 3
+		for range done {
+			f.commits <- nil
+		}
 		synctest.Wait()
 		f.commits <- failure
 		synctest.Wait()
@@ -112,8 +117,68 @@ func TestFailedFlushReturnsTheFilesOfAllWorkers(t *testing.T) {
 		}
 		close(f.commits)
 		synctest.Wait()
-		if !errors.Is(f.err, failure) || len(f.files) != filesInFlight-1 || f.created.Load() != filesInFlight {
+		if !errors.Is(f.err, failure) || len(f.files) != done || f.created.Load() != filesInFlight+done {
 			t.Errorf("got %d of %d files and the error %v", len(f.files), f.created.Load(), f.err)
 		}
 	})
+}
+
+func TestAFailedUploadCancelsTheFilesBeingEncoded(t *testing.T) {
+	withGatedFlush(t, 1, func(t *testing.T, f *gatedFlush) {
+		failure := errors.New("upload failed")
+		f.mayWrite <- struct{}{}
+		synctest.Wait()
+		f.commits <- failure // The second file has the only core.
+		synctest.Wait()
+		close(f.mayWrite)
+		close(f.commits)
+		synctest.Wait()
+		if created, uploaded := f.created.Load(), f.uploaded.Load(); created != 2 || uploaded != 1 {
+			t.Errorf("%d files were begun and %d uploaded, want 2 and 1", created, uploaded)
+		}
+		if !errors.Is(f.err, failure) || errors.Is(f.err, context.Canceled) {
+			t.Errorf("got the error %v", f.err)
+		}
+	})
+}
+
+func TestOnlySmallFilesAreUploadedTogether(t *testing.T) {
+	for size, want := range map[int64]int64{16 << 20: 1, 1 << 20: 2, 100 << 10: filesInFlight} {
+		synctest.Test(t, func(t *testing.T) {
+			gates := &gatedBucket{commits: make(chan error)}
+			u := newUploads(func(error) {})
+			for range filesInFlight {
+				go func() { _ = u.commit(t.Context(), gatedWriter{gates: gates}, &manifest.File{Size: size}) }()
+			}
+			synctest.Wait()
+			if got := gates.uploaded.Load(); got != want {
+				t.Errorf("%d files of %d bytes are uploaded together, want %d", got, size, want)
+			}
+			for range filesInFlight {
+				gates.commits <- errors.New("the test is over")
+			}
+		})
+	}
+}
+
+func TestTheDaysOfAPartitionAreNotOpenTogether(t *testing.T) {
+	s, _ := open(t, func(*Options) {})
+	for day := range int64(2) {
+		batch := samples(smallTenantSeries + 1)
+		for i := range batch.Samples {
+			batch.Samples[i].T += day * series.DayMillis
+		}
+		if _, err := s.Append(t.Context(), "team", batch); err != nil {
+			t.Fatal(err)
+		}
+	}
+	tasks, err := s.flushTasks(t.Context(), s.active.Tenants()[0])
+	if err != nil || len(tasks) != 8+1 {
+		t.Fatalf("got %d tasks and the error %v, want one for each key and one for exemplars", len(tasks), err)
+	}
+	for _, task := range tasks[:8] {
+		if len(task.partitions) != 2 {
+			t.Errorf("a task writes %d days, want 2", len(task.partitions))
+		}
+	}
 }

@@ -14,13 +14,14 @@ const (
 	// loggedBytes is its size in the WAL of that generation.
 	loggedBytes = 800
 	// workerBytes is what each flush worker after the first adds to the peak, for the index of the smaller file that it has open.
+	// The largest partition is never open twice: see flushTask.
 	workerBytes = 55
 )
 
-// maxFlushWorkers is enough to write all other partitions while the largest one, with 42% of the series, is written.
-const maxFlushWorkers = 3
+// MaxFlushWorkers is enough to write all other partitions while the largest one, with 42% of the series, is written.
+const MaxFlushWorkers = 3
 
-func (o Options) flushWorkers() int { return min(max(o.FlushWorkers, 1), maxFlushWorkers) }
+func (o Options) flushWorkers() int { return min(max(o.FlushWorkers, 1), MaxFlushWorkers) }
 
 // SeriesCapacity is about how many series MemoryBytes is enough for at four flushes per hour; 0 if there is no bound.
 func (o Options) SeriesCapacity() int64 {

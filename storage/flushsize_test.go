@@ -61,7 +61,7 @@ func TestPlanningAFlushAllocatesLittlePerSeries(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	partitions := s.partitions(m)
-	exemplars, err := s.writeExemplars(t.Context(), m)
+	exemplars, err := s.writeExemplars(t.Context(), newUploads(func(error) {}), m)
 	runtime.ReadMemStats(&after)
 	if err != nil || len(exemplars) != 0 || len(partitions) != 1 || len(partitions[0].series) != count {
 		t.Fatalf("got %d partitions, %d files of exemplars and the error %v, want one partition with all series", len(partitions), len(exemplars), err)

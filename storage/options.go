@@ -33,7 +33,7 @@ type Options struct {
 	GenerationBytes          int64
 	GenerationBytesPerSeries int64
 	MaxFrozen                int
-	// FlushWorkers is how many files a flush may encode at once. It uses at least one, and at most maxFlushWorkers.
+	// FlushWorkers is how many files a flush may encode at once. It uses at least one, and at most MaxFlushWorkers.
 	FlushWorkers int
 	// MemoryBytes bounds the known series and all generations together: generations
 	// are flushed earlier when the series leave them less. 0 is no bound.
