@@ -433,8 +433,9 @@ func (c *Compactor) compactLoop(ctx context.Context) {
 			c.opts.log().Error("compaction job failed", "err", e)
 		}
 	}
+	pauseAfter := func(err error) time.Duration { return min(rounds.Failed(err), max(tries.mostExhausted, time.Second)) }
 	for ctx.Err() == nil {
-		t, err := c.round(ctx, round{tries: tries, report: report})
+		t, err := c.round(ctx, round{tries: tries, report: report, pauseAfter: pauseAfter})
 		if ctx.Err() != nil {
 			return
 		}
@@ -445,7 +446,7 @@ func (c *Compactor) compactLoop(ctx context.Context) {
 		}
 		switch err = cmp.Or(err, t.exhausted); {
 		case err != nil:
-			wait(ctx, min(rounds.Failed(err), max(tries.mostExhausted, time.Second)), nil)
+			wait(ctx, pauseAfter(err), nil)
 			continue
 		case t.ran == 0:
 			wait(ctx, c.tuned().Interval, c.poke)

@@ -31,6 +31,8 @@ type round struct {
 	// report is set only for the rounds of Run, which can last for hours. It gets the errors so far before each further plan.
 	report  func(errs []error)
 	running []plan.Job // The jobs of earlier plans that have not ended.
+	// pauseAfter is also set only for those rounds. It logs that a job has found something used up, and returns how long no job starts.
+	pauseAfter func(exhausted error) time.Duration
 
 	// goesFirst reports whether the size limit of a scope needs a job to run ahead of the others. Set by planned; nil: none does.
 	goesFirst func(scope series.Tenant, j plan.Job) bool
@@ -49,6 +51,32 @@ func (r round) growsTowardsLimit(j plan.Job) bool {
 // isBusy reports whether a job's partition has a running job.
 func (r round) isBusy(j plan.Job) bool {
 	return slices.ContainsFunc(r.running, func(o plan.Job) bool { return o.Tenant == j.Tenant && o.Partition == j.Partition })
+}
+
+// hasPriority is goesFirst, except that a job that has failed keeps its ordinary place, or its retries could keep all others from running.
+func (r round) hasPriority(scope series.Tenant, j plan.Job) bool {
+	return r.goesFirst != nil && r.goesFirst(scope, j) && !r.tries.hasFailed(j)
+}
+
+// besideRunning removes the jobs that must not start before a running one has ended.
+func (r round) besideRunning(jobs []plan.Job) []plan.Job {
+	scopes := func(j plan.Job) []series.Tenant { return []series.Tenant{j.Tenant, retention.WholeStore} }
+	reserved := map[series.Tenant]bool{} // The scopes whose working space is kept for a job that waits for its partition.
+	for _, j := range jobs {
+		for _, scope := range scopes(j) {
+			if r.isBusy(j) && r.hasPriority(scope, j) {
+				reserved[scope] = true
+			}
+		}
+	}
+	pauseMayFollow := slices.ContainsFunc(r.running, needsPause) // It would wait for all running jobs.
+	isGrowing := slices.ContainsFunc(r.running, r.growsTowardsLimit)
+	return slices.DeleteFunc(jobs, func(j plan.Job) bool {
+		takesReservedSpace := slices.ContainsFunc(scopes(j), func(scope series.Tenant) bool { return reserved[scope] && !r.hasPriority(scope, j) })
+		delaysPause := pauseMayFollow && !j.MergesNewData()
+		growsToo := isGrowing && r.growsTowardsLimit(j)
+		return r.isBusy(j) || takesReservedSpace || delaysPause || growsToo
+	})
 }
 
 // fitsOnDisk reports whether so many bytes fit beside the disk's reserve.
@@ -174,7 +202,7 @@ func (c *Compactor) blockedJobs(state plan.State) []plan.Job {
 }
 
 // pick chooses what is run of a plan: this node's first jobs, without those that pause
-// after a failure, and those of partitions that have a running job.
+// after a failure, and those that wait for a running job.
 func (c *Compactor) pick(jobs []plan.Job, r round) []plan.Job {
 	var first, preferred []plan.Job
 	for _, j := range jobs {
@@ -185,7 +213,7 @@ func (c *Compactor) pick(jobs []plan.Job, r round) []plan.Job {
 			j.DryRun = true
 		}
 		switch {
-		case r.isBusy(j), !r.tries.ready(j, c.now()):
+		case !r.tries.ready(j, c.now()):
 		case r.prefer != nil && r.prefer(j):
 			preferred = append(preferred, j)
 		default:
@@ -195,7 +223,7 @@ func (c *Compactor) pick(jobs []plan.Job, r round) []plan.Job {
 	if len(preferred) > 0 {
 		first = preferred
 	}
-	return c.admitted(c.order(first, r), r)
+	return c.admitted(c.order(r.besideRunning(first), r), r)
 }
 
 // admitted returns the first jobs, as many as a plan is good for and there is space for.
@@ -206,17 +234,11 @@ func (c *Compactor) admitted(jobs []plan.Job, r round) (picked []plan.Job) {
 		n = min(n, max(atOnce, r.most))
 	}
 	// Only the next plan can notice that a size limit needs space, and drop raw samples instead. If more slots added more
-	// aggregates before that, the limit could expire history first.
+	// aggregates before that, the limit could expire history first. So these jobs also run one at a time (slots.next).
 	mayGrow := max(1, len(jobs)/partOfPlan)
 	var bytes int64
-	count := func(j plan.Job) {
-		bytes += bytesRead(j)
-		if r.growsTowardsLimit(j) {
-			mayGrow--
-		}
-	}
 	for _, j := range r.running {
-		count(j)
+		bytes += bytesRead(j)
 	}
 	for _, j := range jobs {
 		if mayGrow <= 0 && r.growsTowardsLimit(j) {
@@ -227,9 +249,12 @@ func (c *Compactor) admitted(jobs []plan.Job, r round) (picked []plan.Job) {
 		if len(picked) == n || sharesDisk && !r.fitsOnDisk(bytes+bytesRead(j)) {
 			break
 		}
-		if r.reserveSpace(j) {
-			picked = append(picked, j)
-			count(j)
+		if !r.reserveSpace(j) {
+			continue
+		}
+		picked, bytes = append(picked, j), bytes+bytesRead(j)
+		if r.growsTowardsLimit(j) {
+			mayGrow--
 		}
 	}
 	return picked
@@ -253,14 +278,11 @@ func (c *Compactor) needsFinding(j plan.Job) bool {
 
 // order returns jobs, which are in the planner's order, in the order in which they run. Tenants take turns, so that nobody waits for all
 // the jobs of another one. A tenant's size limit reorders only that tenant's jobs. The store's limit overrides the turns, because all
-// tenants share its working space. A job that has failed keeps its ordinary place, or its retries could keep all others from running.
+// tenants share its working space.
 func (c *Compactor) order(jobs []plan.Job, r round) []plan.Job {
-	goesFirst := func(scope series.Tenant, j plan.Job) bool {
-		return r.goesFirst != nil && r.goesFirst(scope, j) && !r.tries.hasFailed(j)
-	}
-	jobs = moveToFront(jobs, func(j plan.Job) bool { return goesFirst(j.Tenant, j) })
+	jobs = moveToFront(jobs, func(j plan.Job) bool { return r.hasPriority(j.Tenant, j) })
 	slices.SortStableFunc(jobs, func(a, b plan.Job) int { return cmp.Compare(c.turns[a.Tenant], c.turns[b.Tenant]) })
-	return moveToFront(inTurn(jobs), func(j plan.Job) bool { return goesFirst(retention.WholeStore, j) })
+	return moveToFront(inTurn(jobs), func(j plan.Job) bool { return r.hasPriority(retention.WholeStore, j) })
 }
 
 // moveToFront returns the selected jobs and then the others, each in their order.

@@ -25,6 +25,9 @@ import (
 //
 // Only the goroutine of the round uses its state. Jobs send it their outcome, and it receives all of them before it returns.
 
+// idlePlanGap is how long pokes wait after a plan that had no job to start. A flush that waits for a busy partition pokes all the time.
+const idlePlanGap = time.Second
+
 // slots is the state of a round.
 type slots struct {
 	c       *Compactor
@@ -34,6 +37,8 @@ type slots struct {
 	running []*attempt
 	ended   chan *attempt
 	heldOff *attempt // The first job that needs a pause of writes. There is only one pause, because it may do the work of the others.
+
+	resume <-chan time.Time // Ends the pause after tally.exhausted; nil: there is none.
 }
 
 // batch is a plan and the jobs that were picked from it.
@@ -42,7 +47,8 @@ type batch struct {
 	snapshot    *manifest.Snapshot
 	made        time.Time
 	all, picked []plan.Job
-	started     int // Of picked.
+	started     int                 // Of picked.
+	grows       func(plan.Job) bool // round.growsTowardsLimit.
 }
 
 // attempt is a job that was started.
@@ -101,7 +107,7 @@ func (s *slots) makePlan(ctx context.Context) error {
 		return err
 	}
 	r.tries.sweep(s.c.now())
-	s.plan = &batch{ctx: ctx, snapshot: snapshot, made: time.Now(), all: jobs, picked: s.c.pick(jobs, r)}
+	s.plan = &batch{ctx: ctx, snapshot: snapshot, made: time.Now(), all: jobs, picked: s.c.pick(jobs, r), grows: r.growsTowardsLimit}
 	return nil
 }
 
@@ -121,16 +127,26 @@ func (s *slots) planAgain(ctx context.Context) {
 
 func (s *slots) hasFreeSlot() bool { return len(s.running) < s.c.tuned().Concurrency }
 
-// mayStart is false once the round was stopped, or a job has found something used up that others need too.
+// mayStart is false once the round was stopped, and after a job has found something used up that others need too.
 func (s *slots) mayStart() bool { return s.plan.ctx.Err() == nil && s.tally.exhausted == nil }
 
-// hasNext reports whether the plan has another job to start. Its first one starts at any age, which guarantees progress.
-func (b *batch) hasNext() bool {
-	return b.started < len(b.picked) && (b.started == 0 || time.Since(b.made) <= planAge)
+// next returns the index of the picked job that starts next, or -1. A plan's first job starts at any age, which guarantees progress.
+func (s *slots) next() int {
+	b := s.plan
+	if b.started > 0 && time.Since(b.made) > planAge {
+		return -1
+	}
+	isGrowing := slices.ContainsFunc(s.running, func(a *attempt) bool { return b.grows(a.job) })
+	for i := b.started; i < len(b.picked); i++ {
+		if !isGrowing || !b.grows(b.picked[i]) {
+			return i
+		}
+	}
+	return -1
 }
 
 func (s *slots) needsPlan() bool {
-	slotIsIdle := len(s.running) > 0 && s.hasFreeSlot() && !s.plan.hasNext()
+	slotIsIdle := len(s.running) > 0 && s.hasFreeSlot() && s.next() < 0
 	callerDecides := s.r.prefer != nil || s.r.most > 0 // It looks at the result of each plan.
 	othersWait := s.heldOff != nil || s.c.requested.Load() > 0
 	return slotIsIdle && s.mayStart() && !callerDecides && !othersWait
@@ -138,8 +154,13 @@ func (s *slots) needsPlan() bool {
 
 // fill starts the plan's next jobs in the free slots.
 func (s *slots) fill() {
-	for b := s.plan; s.mayStart() && s.hasFreeSlot() && b.hasNext(); b.started++ {
-		a := &attempt{job: b.picked[b.started], from: b}
+	for b := s.plan; s.mayStart() && s.hasFreeSlot(); b.started++ {
+		i := s.next()
+		if i < 0 {
+			return
+		}
+		a := &attempt{job: b.picked[i], from: b}
+		b.picked = slices.Insert(slices.Delete(b.picked, i, i+1), b.started, a.job)
 		s.running = append(s.running, a)
 		go func() {
 			a.err = s.c.work(b.ctx, b.snapshot, a.job)
@@ -150,15 +171,31 @@ func (s *slots) fill() {
 
 // await returns when a job has ended, or when it is time to look for new work.
 func (s *slots) await() {
+	if s.tally.exhausted != nil && s.resume == nil && s.r.pauseAfter != nil {
+		s.resume = time.After(s.r.pauseAfter(s.tally.exhausted))
+	}
 	var poked <-chan struct{}
-	if s.r.report != nil { // A poke is for Run, and must outlast other rounds.
+	var gapOver <-chan time.Time
+	switch {
+	case s.r.report == nil: // A poke is for Run, and must outlast other rounds.
+	case len(s.plan.picked) == 0:
+		gapOver = time.After(idlePlanGap - time.Since(s.plan.made))
+	default:
 		poked = s.c.poke
 	}
-	select {
-	case a := <-s.ended:
-		s.end(a)
-	case <-poked:
-	case <-time.After(s.c.tuned().Interval):
+	for intervalOver := time.After(s.c.tuned().Interval); ; {
+		select {
+		case <-gapOver:
+			poked = s.c.poke
+			continue
+		case a := <-s.ended:
+			s.end(a)
+		case <-s.resume:
+			s.resume, s.tally.exhausted = nil, nil
+		case <-poked:
+		case <-intervalOver:
+		}
+		return
 	}
 }
 

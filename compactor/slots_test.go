@@ -1,16 +1,25 @@
 package compactor
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
+	"herringbone/compactor/retention"
+	"herringbone/internal/fsys/fsystest"
+	"herringbone/storage/bucket"
 	"herringbone/storage/manifest"
 	"herringbone/storage/series"
 )
@@ -19,12 +28,14 @@ import (
 type heldNode struct {
 	*testNode
 	held map[string]chan error // By partition. A job receives its result.
+	log  bytes.Buffer
 }
 
 // withHeldJobs starts Run with one job for each of the first held partitions.
 func withHeldJobs(t *testing.T, concurrency, held int, test func(*testing.T, *heldNode)) {
 	synctest.Test(t, func(t *testing.T) {
-		y := &heldNode{testNode: newTestNode(t, func(o *Options) { o.Concurrency = concurrency }), held: map[string]chan error{}}
+		y := &heldNode{held: map[string]chan error{}}
+		y.testNode = newTestNode(t, func(o *Options) { o.Concurrency, o.Log = concurrency, slog.New(slog.NewTextHandler(&y.log, nil)) })
 		for i := range held {
 			y.held[name(i)] = make(chan error)
 		}
@@ -52,6 +63,8 @@ func withHeldJobs(t *testing.T, concurrency, held int, test func(*testing.T, *he
 
 // flush gives some partitions work, and waits until the compactor has looked for it.
 func (y *heldNode) flush(partitions ...int) {
+	time.Sleep(idlePlanGap)
+	synctest.Wait()
 	for _, i := range partitions {
 		in := func(f *manifest.File) { f.Partition = name(i) }
 		y.add(in, in)
@@ -109,11 +122,39 @@ func TestFurtherPlansKeepToTheConcurrency(t *testing.T) {
 	})
 }
 
-func TestNoJobStartsAfterOneFoundNoSpace(t *testing.T) {
-	withHeldJobs(t, 2, 2, func(_ *testing.T, y *heldNode) {
+func TestJobsPauseAfterOneFoundNoSpace(t *testing.T) {
+	withHeldJobs(t, 2, 2, func(t *testing.T, y *heldNode) {
 		y.end(1, syscall.ENOSPC)
-		y.flush(2)
+		if !strings.Contains(y.log.String(), syscall.ENOSPC.Error()) {
+			t.Errorf("the error was not logged beside the running job: %q", y.log.String())
+		}
+		in := func(f *manifest.File) { f.Partition = name(2) }
+		y.add(in, in)
+		y.Poke()
+		synctest.Wait()
 		y.expectStarted(0, 1)
+		time.Sleep(backoffExhausted)
+		synctest.Wait()
+		y.expectStarted(0, 1, 2)
+	})
+}
+
+func TestPokesDoNotRepeatAPlanWithoutJobs(t *testing.T) {
+	withHeldJobs(t, 2, 1, func(t *testing.T, y *heldNode) {
+		plans := 0
+		y.plan = func(state plan.State) []plan.Job {
+			plans++
+			return y.jobs.plan(state)
+		}
+		for range 20 {
+			y.Poke()
+			time.Sleep(idlePlanGap / 25)
+		}
+		time.Sleep(2 * idlePlanGap)
+		synctest.Wait()
+		if plans != 2 {
+			t.Errorf("%d plans were made, want one at once and one after the gap", plans)
+		}
 	})
 }
 
@@ -193,4 +234,132 @@ func TestRunningDownsamplingCountsUnderASizeLimit(t *testing.T) {
 			t.Errorf("the %s tenant gets %d more jobs, want %d", tenant, len(picked), want)
 		}
 	}
+}
+
+func TestDownsamplingUnderASizeLimitRunsOneJobAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const growing, unrelated = 4, 64
+		y := newTestNode(t, func(o *Options) { o.Concurrency, o.SizeLimits = 4, map[series.Tenant]int64{"default": 1 << 30} })
+		y.must(y.Expire(t.Context(), y.now))
+		y.partitions(growing + unrelated)
+		y.plan = func(state plan.State) []plan.Job {
+			jobs := y.jobs.plan(state)
+			for i := range jobs {
+				if jobs[i].Partition < name(growing) {
+					jobs[i].Kind = plan.Downsample
+				}
+			}
+			return jobs
+		}
+		release := make(chan struct{})
+		y.jobs.fail = func(j plan.Job) error {
+			if j.Kind == plan.Downsample {
+				<-release
+			}
+			return nil
+		}
+		done := make(chan error)
+		go func() { done <- y.Settle(t.Context()) }()
+		for want := 1; want <= growing; want++ {
+			synctest.Wait()
+			started := slices.DeleteFunc(y.jobs.partitions(), func(p string) bool { return p >= name(growing) })
+			if len(started) != want {
+				t.Errorf("downsampling has started in %v, want %d partitions", started, want)
+			}
+			release <- struct{}{}
+		}
+		y.must(<-done)
+	})
+}
+
+func TestJobsThatWaitForARunningOne(t *testing.T) {
+	flushed, old := []plan.Input{{File: &manifest.File{}}}, []plan.Input{{File: &manifest.File{Level: plan.LevelDay}}}
+	jobs := []plan.Job{
+		{Tenant: "a", Partition: "busy", Kind: plan.Clean, Inputs: old, Shrinks: true},
+		{Tenant: "a", Partition: "shrinks", Kind: plan.Clean, Inputs: old, Shrinks: true},
+		{Tenant: "a", Partition: "new", Kind: plan.Merge, Inputs: flushed},
+		{Tenant: "b", Partition: "other", Kind: plan.Merge, Inputs: old},
+	}
+	for what, tt := range map[string]struct {
+		pauses   bool
+		overfull []series.Tenant
+		want     []string
+	}{
+		"an ordinary job":       {want: []string{"new", "other", "shrinks"}},
+		"a drop that may pause": {pauses: true, want: []string{"new"}},
+		"an overfull tenant":    {overfull: []series.Tenant{"a"}, want: []string{"other", "shrinks"}},
+		"an overfull store":     {overfull: []series.Tenant{retention.WholeStore}, want: []string{"shrinks"}},
+	} {
+		y := newTestNode(t, func(o *Options) { o.Concurrency = 8 })
+		r := round{tries: newBackoff(), running: []plan.Job{{Tenant: "a", Partition: "busy", Kind: plan.DropSamples, FreesSpace: tt.pauses}}}
+		r.goesFirst = func(scope series.Tenant, j plan.Job) bool { return j.Shrinks && slices.Contains(tt.overfull, scope) }
+		var got []string
+		for _, j := range y.pick(jobs, r) {
+			got = append(got, j.Partition)
+		}
+		slices.Sort(got)
+		if !slices.Equal(got, tt.want) {
+			t.Errorf("%s: picked %v, want %v", what, got, tt.want)
+		}
+	}
+}
+
+// heldBucket blocks the objects of one partition.
+type heldBucket struct {
+	bucket.Bucket
+	release chan struct{}
+}
+
+func (b heldBucket) Create(ctx context.Context, object string) (bucket.Writer, error) {
+	if strings.Contains(object, "held") {
+		select {
+		case <-b.release:
+		case <-ctx.Done():
+		}
+	}
+	return b.Bucket.Create(ctx, object)
+}
+
+func TestFlushesAreMergedWhileAJobIsBlockedInTheBucket(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := compacttest.New(t, fsystest.NewCrash(), "/objects")
+		held := heldBucket{r.Bucket, make(chan struct{})}
+		o := DefaultOptions()
+		o.Catalog, o.Bucket, o.Node, o.Log = r.Catalog, held, "n", slog.New(slog.DiscardHandler)
+		o.Concurrency, o.MemoryBytes = 2, 2*JobMemoryBytes
+		o.Now = func() time.Time { return time.UnixMilli((compacttest.Day + 2) * series.DayMillis) }
+		c, err := New(o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		flush := func(partition string) {
+			for i := range int64(4) {
+				samples := &series.Samples{Times: []int64{compacttest.Day*series.DayMillis + i}, Values: []float64{1}}
+				f := r.WriteSeries(plan.Unit{Day: compacttest.Day, Days: 1}, 0, []compacttest.Series{{Labels: labels.FromStrings("__name__", partition), Samples: samples}})
+				f.Partition = "k=" + partition
+				r.Commit(f)
+			}
+		}
+		expectFiles := func(want int) {
+			t.Helper()
+			time.Sleep(2 * o.Interval)
+			synctest.Wait()
+			if got := len(r.Live(manifest.Samples)); got != want {
+				t.Errorf("%d files are live, want %d", got, want)
+			}
+		}
+		flush("held")
+		ctx, stop := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		defer running.Wait()
+		defer stop()
+		running.Go(func() { c.compactLoop(ctx) })
+		expectFiles(4)
+		flush("a")
+		expectFiles(4 + 1)
+		flush("b")
+		expectFiles(4 + 2)
+		close(held.release)
+		expectFiles(3)
+	})
 }

@@ -76,8 +76,14 @@ type Series struct {
 // Add commits one flushed file.
 func (r *Rig) Add(unit plan.Unit, level int, all []Series) *manifest.File {
 	r.T.Helper()
+	return r.Commit(r.WriteSeries(unit, level, all))
+}
+
+// WriteSeries is Add without the commit.
+func (r *Rig) WriteSeries(unit plan.Unit, level int, all []Series) manifest.File {
+	r.T.Helper()
 	slices.SortFunc(all, func(a, b Series) int { return series.Compare(a.Labels, b.Labels) })
-	f := r.Write(unit, level, manifest.Samples, func(w *bytes.Buffer) (block.Meta, error) {
+	return r.Write(unit, level, manifest.Samples, func(w *bytes.Buffer) (block.Meta, error) {
 		b, err := block.NewWriter(w, r.Options)
 		if err != nil {
 			return block.Meta{}, err
@@ -89,7 +95,6 @@ func (r *Rig) Add(unit plan.Unit, level int, all []Series) *manifest.File {
 		}
 		return b.Close()
 	})
-	return r.Commit(f)
 }
 
 // Write writes an object, filled by fill, and describes it; it is not in the catalog.

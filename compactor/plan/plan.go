@@ -92,6 +92,9 @@ func (j *Job) priority() int {
 	return priorityHistory
 }
 
+// MergesNewData reports whether a job is a merge of recent flushes. Those are short, and writes depend on them.
+func (j *Job) MergesNewData() bool { return j.Kind == Merge && j.priority() == priorityNewData }
+
 func compareJobs(a, b Job) int {
 	return cmp.Or(
 		cmp.Compare(a.priority(), b.priority()),
