@@ -150,11 +150,7 @@ func printCapacity(cfg config.Config, stdout io.Writer) error {
 	if err := node.TuneRuntime(cfg); err != nil {
 		return err
 	}
-	limit, err := node.Memory()
-	if err != nil {
-		return err
-	}
-	capacity, err := cfg.Capacity(limit)
+	capacity, err := node.SeriesCapacity(cfg)
 	if err != nil || capacity.LimitedBy == "" {
 		return err
 	}

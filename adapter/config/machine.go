@@ -24,33 +24,53 @@ func supported(coresEach int, memory, memoryEach int64) int {
 	return int(max(1, min(int64(work.Cores()/coresEach), memory/memoryEach)))
 }
 
+// SizingLimit returns the memory limit that the numbers of jobs and workers follow. They use what the default storage.memory and
+// query.memory leave free, so it is 0 if those two are set to more.
+func (c Config) SizingLimit(limit int64) int64 {
+	var excess int64
+	if c.Storage.Memory > 0 && c.Roles.Has(Ingest) {
+		share := storageShare
+		if !c.Roles.Has(Query) {
+			share = storageShareAlone - float64(compactor.JobMemoryBytes)/memoryPerWorker
+		}
+		excess += int64(c.Storage.Memory) - int64(share*float64(limit))
+	}
+	if c.Query.Memory > 0 {
+		excess += int64(c.Query.Memory) - c.DefaultQueryMemory(limit)
+	}
+	if excess > 0 {
+		return 0
+	}
+	return limit
+}
+
 func backgroundWorkers(limit int64) int { return supported(coresPerWorker, limit, memoryPerWorker) }
 
 // leastCompaction is the least memory that compaction works with.
 const leastCompaction = 16 << 20
 
-// jobs returns the effective compaction.concurrency.
-func (s CompactionConfig) jobs(limit int64) int {
-	switch {
+// compactionJobs returns the effective compaction.concurrency.
+func (c Config) compactionJobs(limit int64) int {
+	switch s := c.Compaction; {
 	case s.Concurrency > 0:
 		return s.Concurrency
 	case s.Memory > 0:
 		return supported(coresPerWorker, int64(s.Memory), compactor.JobMemoryBytes)
 	}
-	return backgroundWorkers(limit)
+	return backgroundWorkers(c.SizingLimit(limit))
 }
 
-// bytes returns the effective compaction.memory.
-func (s CompactionConfig) bytes(limit int64) int64 {
-	return max(workSize(s.Memory, limit, compactor.JobMemoryBytes), leastCompaction) + s.addedBytes(limit)
+// compactionBytes returns the effective compaction.memory.
+func (c Config) compactionBytes(limit int64) int64 {
+	return max(workSize(c.Compaction.Memory, limit, compactor.JobMemoryBytes), leastCompaction) + c.addedCompactionBytes(limit)
 }
 
-// addedBytes is the default memory of the jobs after the first.
-func (s CompactionConfig) addedBytes(limit int64) int64 {
-	if s.Memory > 0 {
+// addedCompactionBytes is the default memory of the jobs after the first.
+func (c Config) addedCompactionBytes(limit int64) int64 {
+	if c.Compaction.Memory > 0 {
 		return 0
 	}
-	jobs := min(int64(s.jobs(limit)), limit/memoryPerWorker)
+	jobs := min(int64(c.compactionJobs(limit)), limit/memoryPerWorker)
 	return max(jobs-1, 0) * compactor.JobMemoryBytes
 }
 

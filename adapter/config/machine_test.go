@@ -3,6 +3,7 @@ package config
 import (
 	"runtime"
 	"testing"
+	"time"
 )
 
 func TestCompactionFollowsTheMachine(t *testing.T) {
@@ -29,6 +30,15 @@ func TestCompactionFollowsTheMachine(t *testing.T) {
 		o, err := c.CompactorOptions(tt.limit)
 		if err != nil || o.Concurrency != tt.jobs || o.MemoryBytes != tt.memory {
 			t.Errorf("%s: got %d jobs in %d bytes and the error %v, want %d in %d", name, o.Concurrency, o.MemoryBytes, err, tt.jobs, tt.memory)
+		}
+	}
+}
+
+func TestAShortScrubIntervalDoesNotRaiseTheRate(t *testing.T) {
+	const day = 24 * time.Hour
+	for interval, want := range map[time.Duration]time.Duration{time.Hour: 15 * day, 30 * day: 15 * day, 90 * day: 45 * day} {
+		if got := (ScrubConfig{Interval: Duration(interval)}).schedule().LongestPass; got != want {
+			t.Errorf("with an interval of %v, a pass may take %v, want %v", interval, got, want)
 		}
 	}
 }

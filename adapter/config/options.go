@@ -69,10 +69,11 @@ const (
 // others have its memory.
 func (c Config) StorageOptions(dir string, limit int64) storage.Options {
 	o := c.Storage.Options(dir, limit)
+	o.FlushWorkers = backgroundWorkers(c.SizingLimit(limit))
 	if !c.Roles.Has(Query) && c.Storage.Memory == 0 {
 		o.MemoryBytes = int64(storageShareAlone * float64(limit))
 		if c.Compacts() { // That share leaves no room for more jobs.
-			o.MemoryBytes -= c.Compaction.addedBytes(limit)
+			o.MemoryBytes -= c.addedCompactionBytes(limit)
 		}
 	}
 	if !c.Roles.Has(Ingest) {
@@ -103,7 +104,6 @@ func (s StorageConfig) Options(dir string, limit int64) storage.Options {
 	if s.Memory == 0 {
 		o.MemoryBytes = int64(storageShare * float64(limit))
 	}
-	o.FlushWorkers = backgroundWorkers(limit)
 	o.MaxLogBytes = int64(s.MaxLog)
 	o.SeriesIdle = time.Duration(s.SeriesIdle)
 	o.FlushInterval = time.Duration(s.FlushInterval)
@@ -320,8 +320,9 @@ func defaultScrubConfig() ScrubConfig {
 func (s ScrubConfig) schedule() scrub.Schedule {
 	o := scrub.DefaultSchedule()
 	o.Interval = time.Duration(s.Interval)
+	o.LongestPass = max(o.LongestPass, o.Interval/2) // A short interval does not raise the rate.
 	if s.Rate != nil {
-		o.BytesPerSecond, o.FollowsSize = int64(*s.Rate), false
+		o.BytesPerSecond, o.LongestPass = int64(*s.Rate), 0
 	}
 	return o
 }
@@ -331,7 +332,7 @@ func (s ScrubConfig) schedule() scrub.Schedule {
 func (c Config) CompactorOptions(limit int64) (compactor.Options, error) {
 	o := compactor.DefaultOptions()
 	s := c.Compaction
-	o.Interval, o.Concurrency, o.MemoryBytes = time.Duration(s.Interval), s.jobs(limit), s.bytes(limit)
+	o.Interval, o.Concurrency, o.MemoryBytes = time.Duration(s.Interval), c.compactionJobs(limit), c.compactionBytes(limit)
 	o.ReadBytesPerSecond, o.WriteBytesPerSecond = int64(s.ReadRate), int64(s.WriteRate)
 	o.Duty, o.DutyUnderLoad = s.Duty, s.DutyUnderLoad
 	o.Levels = s.levels()

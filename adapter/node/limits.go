@@ -46,7 +46,7 @@ func setMemoryLimit(c config.Config) error {
 
 // sqlWorkers returns the options of SQL's processes, within their share of all memory.
 func sqlWorkers(c config.Config, all int64, dir string, unconfined bool) worker.Options {
-	return c.SQL.Children(dir, unconfined, sqlSizingLimit(all)).Within(sqlMemory(c, all))
+	return c.SQL.Children(dir, unconfined, sqlSizingLimit(c, all)).Within(sqlMemory(c, all))
 }
 
 // sqlMemory is what the processes of SQL may take together; 0 if there are none.
@@ -54,15 +54,15 @@ func sqlMemory(c config.Config, all int64) int64 {
 	if !c.SQL.Enabled || !c.Roles.Has(config.Query) {
 		return 0
 	}
-	return min(c.SQL.Children("", false, sqlSizingLimit(all)).TakesBytes(), int64(sqlShare*float64(all)))
+	return min(c.SQL.Children("", false, sqlSizingLimit(c, all)).TakesBytes(), int64(sqlShare*float64(all)))
 }
 
 // sqlSizingLimit is the memory that the number of SQL workers follows. It is 0 with GOMEMLIMIT, which would leave no room for more.
-func sqlSizingLimit(all int64) int64 {
+func sqlSizingLimit(c config.Config, all int64) int64 {
 	if os.Getenv("GOMEMLIMIT") != "" {
 		return 0
 	}
-	return all
+	return c.SizingLimit(all)
 }
 
 // processLimit is the memory of the node and SQL's processes together.

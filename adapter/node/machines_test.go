@@ -135,3 +135,29 @@ func TestCapacityIsTheLowestLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestRaisedBudgetsLeaveNoMemoryForMoreWorkers(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
+	setOrUnset(t, "GOMEMLIMIT", "")
+	const gib = 1 << 30
+	for name, tt := range map[string]struct {
+		machine        int64
+		storage, query config.Size
+		grows          bool
+	}{
+		"ten million series in 24 GiB":  {machine: 24 * gib, storage: 15 * gib},
+		"more for storage":              {machine: 64 * gib, storage: 40 * gib},
+		"more for queries":              {machine: 64 * gib, query: 40 * gib},
+		"less for storage":              {machine: 64 * gib, storage: 10 * gib, grows: true},
+		"moved from queries to storage": {machine: 64 * gib, storage: 30 * gib, query: 8 * gib, grows: true},
+	} {
+		c := config.Default()
+		c.Storage.Memory, c.Query.Memory = tt.storage, tt.query
+		small, large := defaultsOn(t, c, 2, tt.machine), defaultsOn(t, c, 32, tt.machine)
+		for _, grows := range []bool{large.jobs > small.jobs, large.flushWorkers > small.flushWorkers, large.goLimit < small.goLimit} {
+			if grows != tt.grows {
+				t.Errorf("%s: 2 cores give %+v, and 32 give %+v", name, small, large)
+			}
+		}
+	}
+}

@@ -112,6 +112,15 @@ func (n *node) open(ctx context.Context) error {
 	return nil
 }
 
+// SeriesCapacity estimates the capacity of a node in this process, after TuneRuntime.
+func SeriesCapacity(c config.Config) (config.Capacity, error) {
+	limit, err := Memory()
+	if err != nil {
+		return config.Capacity{}, err
+	}
+	return c.Capacity(limit)
+}
+
 // openStorage opens the store, after the ring and the limits that its options refer to. It does not replay the WAL.
 func (n *node) openStorage(ctx context.Context) (*storage.Store, error) {
 	o, err := n.storageOptions(n.cfg)
@@ -122,8 +131,12 @@ func (n *node) openStorage(ctx context.Context) (*storage.Store, error) {
 		return nil, err
 	}
 	o.Node, o.Reserve, o.QueryMemory = n.dir.Node, n.dir.Reserve, n.queryMemory
+	capacity, err := SeriesCapacity(n.cfg)
+	if err != nil {
+		return nil, err
+	}
 	n.log.Info("memory budgets", "storage", human.Bytes(o.MemoryBytes), "index_cache", human.Bytes(o.IndexCacheBytes), "page_cache", human.Bytes(o.PageCacheBytes),
-		"series_capacity", o.SeriesCapacity(), "max_wal_size", human.Bytes(o.MaxLogBytes))
+		"series_capacity", capacity.Series, "limited_by", capacity.LimitedBy, "max_wal_size", human.Bytes(o.MaxLogBytes))
 	if o.MaxOpenFiles = n.descriptors.Reads; n.dir.Objects.Remote {
 		o.MaxOpenFiles = 0
 	}

@@ -31,24 +31,24 @@ type Catalog interface {
 type Schedule struct {
 	BytesPerSecond int64         // 0 disables scheduled passes, and lets Scrubber.Scrub read at full speed.
 	Interval       time.Duration // How often each file is read.
-	FollowsSize    bool          // Raises BytesPerSecond for a store that is too large for it.
+	LongestPass    time.Duration // Raises BytesPerSecond for a store that would take longer; 0: never.
 }
 
-// rateFor returns the bytes per second of a pass over some live files. Half of the interval is left for growth and outages.
+// rateFor returns the bytes per second of a pass over some live files.
 func (s Schedule) rateFor(files iter.Seq[*manifest.File]) int64 {
-	if !s.FollowsSize || s.BytesPerSecond == 0 {
+	if s.LongestPass == 0 || s.BytesPerSecond == 0 {
 		return s.BytesPerSecond
 	}
 	var bytes int64
 	for f := range files {
 		bytes += f.Size
 	}
-	return max(s.BytesPerSecond, int64(2*float64(bytes)/s.Interval.Seconds()))
+	return max(s.BytesPerSecond, int64(float64(bytes)/s.LongestPass.Seconds()))
 }
 
-// DefaultSchedule reads every file once a month.
+// DefaultSchedule reads every file once a month. Half of the month is left for growth and outages.
 func DefaultSchedule() Schedule {
-	return Schedule{BytesPerSecond: 8 << 20, Interval: 30 * 24 * time.Hour, FollowsSize: true}
+	return Schedule{BytesPerSecond: 8 << 20, Interval: 30 * 24 * time.Hour, LongestPass: 15 * 24 * time.Hour}
 }
 
 // Options configure a Scrubber. Only Registerer may be nil.
