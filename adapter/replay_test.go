@@ -27,6 +27,15 @@ func TestReplayReportSaysWhatItLeavesOut(t *testing.T) {
 	}
 }
 
+func TestReplayReportDoesNotRepeatADifference(t *testing.T) {
+	var out strings.Builder
+	d := runner.Difference{Message: "Another for."}
+	printReplayed(&out, &runner.Replayed{Alerts: []runner.ReplayedAlert{{Differences: []runner.Difference{d, d, d, d}}}})
+	if strings.Count(out.String(), d.Message) != 1 {
+		t.Errorf("the report is:\n%s", &out)
+	}
+}
+
 func TestStrictReplayIgnoresAGapAtTheEnd(t *testing.T) {
 	start := time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 	day := func(n int) model.Time { return model.TimeFromUnix(start.AddDate(0, 0, n).Unix()) }
@@ -36,6 +45,7 @@ func TestStrictReplayIgnoresAGapAtTheEnd(t *testing.T) {
 	}{
 		"ended within the range": {reason.Reason{Kind: reason.Ended, Latest: day(2)}, false},
 		"ended before the range": {reason.Reason{Kind: reason.Ended, Latest: day(-1)}, true},
+		"not checked":            {reason.Reason{Kind: reason.Undetermined}, true},
 		"unknown for a week":     {reason.Reason{Kind: reason.UnknownMetric, Start: day(-1)}, true},
 	} {
 		r := &runner.Replayed{Start: start, ReasonsStart: day(6).Time(), Reasons: []reason.Reason{c.why}}

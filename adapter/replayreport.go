@@ -107,11 +107,12 @@ func (r replayReport) printAlert(a runner.ReplayedAlert) {
 		live = r.history(a.Live, "") // Its for may have been another.
 	}
 	fmt.Fprintf(r.out, "%s: %s. Live: %s.\n", name, replayed, live)
-	earlier := max(len(a.Differences)-maxListed, 0)
+	differences := slices.CompactFunc(slices.Clone(a.Differences), func(a, b runner.Difference) bool { return a.Message == b.Message })
+	earlier := max(len(differences)-maxListed, 0)
 	if earlier > 0 {
 		r.detail("The latest %d differences:", maxListed)
 	}
-	for _, d := range a.Differences[earlier:] {
+	for _, d := range differences[earlier:] {
 		r.detail("%s", d.Message)
 	}
 }

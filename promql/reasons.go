@@ -27,7 +27,7 @@ import (
 // parts at which the descent ends. Every reason states what a probe has found.
 
 // ExplainEmpty is a reason.Func.
-func (a *API) ExplainEmpty(ctx context.Context, t series.Tenant, filter restrict.Filter, expr string, start, end time.Time, step time.Duration) (reasons []reason.Reason, err error) {
+func (a *API) ExplainEmpty(ctx context.Context, t series.Tenant, filter restrict.Filter, expr string, start, end time.Time, step time.Duration, senderLabels []string) (reasons []reason.Reason, err error) {
 	ctx, cancel := context.WithTimeout(ctx, a.opts.Timeout)
 	defer cancel()
 	admitter := limits.Admitter{Limits: a.opts.Limits, Memory: a.opts.Memory, Tracker: a.opts.Tracker}
@@ -48,7 +48,9 @@ func (a *API) ExplainEmpty(ctx context.Context, t series.Tenant, filter restrict
 			return series.Errorf(series.ErrInvalid, "%w", err)
 		}
 		admitted.Work(func() {
-			reasons = a.newProber(ctx, steps{start, end, step}).explainAny(part{expr: withoutParentheses(root)})
+			p := a.newProber(ctx, steps{start, end, step})
+			reasons = p.explainAny(part{expr: withoutParentheses(root)})
+			p.addUnknownValues(reasons, senderLabels)
 		})
 		return nil
 	})
@@ -314,7 +316,7 @@ func (p *prober) other(at part) reason.Reason {
 }
 
 func (p *prober) undetermined(at part, err error) reason.Reason {
-	return p.reason(reason.Undetermined, at, "Could not determine whether or why %s is empty: %v", short(at.expr), err)
+	return p.reason(reason.Undetermined, at, "%s", reason.UndeterminedText(short(at.expr), err.Error()))
 }
 
 // short abbreviates an expression or a label set for a sentence.

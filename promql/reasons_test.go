@@ -61,7 +61,7 @@ func shop(t *testing.T) *seriestest.Memory {
 
 func explainAt(t *testing.T, a *API, expr string) []reason.Reason {
 	t.Helper()
-	reasons, err := a.ExplainEmpty(t.Context(), series.DefaultTenant, restrict.Filter{}, expr, time.Unix(3600, 0), time.Time{}, 0)
+	reasons, err := a.ExplainEmpty(t.Context(), series.DefaultTenant, restrict.Filter{}, expr, time.Unix(3600, 0), time.Time{}, 0, []string{"job"})
 	if err != nil {
 		t.Fatalf("%s: %v", expr, err)
 	}
@@ -123,6 +123,17 @@ func TestUnknownValuesAreUnknownToEveryMetric(t *testing.T) {
 	for expr, want := range map[string]string{`up{job="shop"}`: "", `up{job="shp"}`: "shp", `typo{job="shp"}`: "shp", `typo{job="db"}`: "", `up{job=~"shp"}`: ""} {
 		if got := explainAt(t, a, expr); len(got) != 1 || !got[0].Kind.NoData() || got[0].UnknownValues["job"] != want {
 			t.Errorf("%s: got %+v, want the unknown job %q", expr, got, want)
+		}
+	}
+}
+
+func TestUnknownValuesAreUnknownAtAllTimes(t *testing.T) {
+	const month = 30 * 24 * time.Hour
+	a := testAPI(t, shop(t), nil)
+	for expr, want := range map[string]int{`up{job="db"}`: 0, `up{job="db"} offset 60d`: 0, `up{code="500"}`: 0, `up{job="bd"}`: 1} {
+		got, err := a.ExplainEmpty(t.Context(), series.DefaultTenant, restrict.Filter{}, expr, time.Unix(0, 0).Add(month), time.Time{}, 0, []string{"job"})
+		if err != nil || len(got) != 1 || !got[0].Kind.NoData() || len(got[0].UnknownValues) != want {
+			t.Errorf("%s: got %+v, %v, want %d unknown values", expr, got, err, want)
 		}
 	}
 }

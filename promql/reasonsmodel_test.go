@@ -43,7 +43,7 @@ func TestReasonsAreTrue(t *testing.T) {
 				times = append(times, times[len(times)-1]+step)
 			}
 			explain := func(a *API, f restrict.Filter) []reason.Reason {
-				got, err := a.ExplainEmpty(t.Context(), series.DefaultTenant, f, text, time.UnixMilli(start), time.UnixMilli(slices.Max(times)), time.Duration(step)*time.Millisecond)
+				got, err := a.ExplainEmpty(t.Context(), series.DefaultTenant, f, text, time.UnixMilli(start), time.UnixMilli(slices.Max(times)), time.Duration(step)*time.Millisecond, []string{"job", "pod"})
 				if err != nil {
 					t.Fatalf("%s: %v", text, err)
 				}

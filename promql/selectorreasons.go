@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,7 +23,7 @@ import (
 
 // This file explains an empty selector.
 
-// searchedBefore is how far before a selector's range its series are looked for. The cost must not grow with the age of the store.
+// searchedBefore is how far before a selector's range its series are looked for. That keeps the cost independent of the age of the store.
 const (
 	searchedBefore = 7 * 24 * time.Hour
 	searchedText   = "in the queried time range or the week before it"
@@ -59,11 +60,8 @@ func (p *prober) explainSelector(at part, s *parser.VectorSelector) (reason.Reas
 		p.addLatest(&r)
 		return r, nil
 	}
-	if err := p.blameMatcher(&r, read, searched); err != nil {
-		return r, err
-	}
-	p.addUnknownValues(&r, searched)
-	return r, nil
+	err = p.blameMatcher(&r, read, searched)
+	return r, err
 }
 
 // addLatest adds the time of the selector's last sample. The reason is also true without it, so a failure is left out.
@@ -138,26 +136,50 @@ func suggest(r *reason.Reason, word string, names []string) {
 	}
 }
 
-func (p *prober) addUnknownValues(r *reason.Reason, searched series.TimeRange) {
-	for _, m := range r.Matchers {
-		if r.Kind == reason.NoSeries || m.Name == labels.MetricName || !requiresValue(m) {
+// addUnknownValues finds the senders that the selectors require, and that have never existed.
+func (p *prober) addUnknownValues(reasons []reason.Reason, senderLabels []string) {
+	unknown := map[string]bool{} // By matcher, because an expression often repeats one.
+	for i := range reasons {
+		r := &reasons[i]
+		if r.Kind != reason.UnknownMetric && r.Kind != reason.Matcher {
 			continue
 		}
-		if found, err := p.exists(searched, m); err == nil && !found {
-			if r.UnknownValues == nil {
-				r.UnknownValues = map[string]string{}
+		r.UnknownValues = map[string]string{}
+		for _, m := range r.Matchers {
+			if !requiresValue(m) || !slices.Contains(senderLabels, m.Name) {
+				continue
 			}
-			r.UnknownValues[m.Name] = m.Value
+			if _, checked := unknown[m.String()]; !checked {
+				unknown[m.String()] = p.neverStored(m, int64(r.Start))
+			}
+			if unknown[m.String()] {
+				r.UnknownValues[m.Name] = m.Value
+			}
 		}
 	}
+}
+
+// neverStored reports whether it is certain that no series matches. It reads only indexes, and those of the time before
+// recent only if it has to, because there can be years of them.
+func (p *prober) neverStored(m *labels.Matcher, recent int64) bool {
+	for _, in := range []series.TimeRange{{MinT: recent, MaxT: max(recent, time.Now().UnixMilli())}, {MinT: math.MinInt64, MaxT: recent}} {
+		q := series.Query{Matchers: []*labels.Matcher{m}, MinT: in.MinT, MaxT: in.MaxT, NoSamples: true, Unsorted: true, Limit: 1}
+		if found, err := p.selectsAny(q); found || err != nil {
+			return false
+		}
+	}
+	return true
 }
 
 func (p *prober) source() queryable.Tenants { return queryable.Tenants{Of: p.api.opts.Source} }
 
 // exists reports whether a matching series has a sample or a staleness marker in the range.
 func (p *prober) exists(in series.TimeRange, matchers ...*labels.Matcher) (found bool, err error) {
+	return p.selectsAny(series.Query{Matchers: matchers, MinT: in.MinT, MaxT: in.MaxT, NoSamples: true, Exact: true, Limit: 1})
+}
+
+func (p *prober) selectsAny(q series.Query) (found bool, err error) {
 	err = p.probe(func(ctx context.Context) error {
-		q := series.Query{Matchers: matchers, MinT: in.MinT, MaxT: in.MaxT, NoSamples: true, Exact: true, Limit: 1}
 		set, err := p.source().Select(ctx, limits.TenantsOf(ctx), q)
 		if err != nil {
 			return err

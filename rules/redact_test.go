@@ -9,8 +9,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"herringbone/rules/runner"
 	"herringbone/storage/bucket/objectstore"
 	"herringbone/storage/catalog"
+	"herringbone/storage/reason"
 	"herringbone/storage/series"
 )
 
@@ -25,6 +27,15 @@ func (c failingCatalog) RuleGroups(_ context.Context, v catalog.RuleGroupsVersio
 
 func (c failingCatalog) ChangeRuleGroups(context.Context, series.Tenant, func([]catalog.RuleGroup) ([]catalog.RuleGroup, error)) error {
 	return c.err
+}
+
+func TestRedactedReasonStillSaysThatItIsUndetermined(t *testing.T) {
+	text := reason.UndeterminedText("up", objectstore.ErrUnavailable.Error()+": get secret")
+	r := &runner.Replayed{Reasons: []reason.Reason{{Kind: reason.Undetermined, Expr: "up", Text: text}}}
+	redactReplay(r)
+	if got := r.Reasons[0].Text; !strings.HasPrefix(got, "Could not determine whether or why up ") || strings.Contains(got, "secret") {
+		t.Error(got)
+	}
 }
 
 func TestAPIHidesStorageDetails(t *testing.T) {

@@ -6,12 +6,14 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/notifier"
 	"github.com/prometheus/prometheus/promql"
 
 	"herringbone/internal/seed"
@@ -147,12 +149,19 @@ func TestReplayNamesTheFault(t *testing.T) {
 	}{
 		{"none", "", ""}, {"late samples", runner.CauseChanged, ""}, {"edit", runner.CauseEdited, ""}, {"stop", runner.CauseNoRecord, ""},
 		{"timeout", runner.CauseFailed, "timeout"}, {"limit", runner.CauseFailed, "limit"}, {"outage", runner.CauseFailed, "unavailable data"},
-		{"write", runner.CauseFailed, "failed write"},
+		{"write", runner.CauseFailed, "failed write"}, {"wait", runner.CauseWithheld, ""},
 	}
 	eachSeed(t, len(faults), func(t *testing.T, rng *rand.Rand, run int) {
 		h, fault := newHistory(t), faults[run%len(faults)]
 		from, to := 5*time.Minute+time.Duration(rng.IntN(60))*time.Second, 12*time.Minute+time.Duration(rng.IntN(240))*time.Second
 		incident := during(7*time.Minute, 14*time.Minute)
+		durations := fmt.Sprintf("for: %s, keep_firing_for: %s", oneOf(rng, "0s", "45s", "2m"), oneOf(rng, "0s", "1m"))
+		if fault.name == "wait" { // The alert has to begin and end within rules.max_wait.
+			from, to, incident = 5*time.Minute, 9*time.Minute+45*time.Second, during(6*time.Minute+15*time.Second, 8*time.Minute+15*time.Second)
+			durations = "for: " + oneOf(rng, "0s", "45s")
+		}
+		sent := &sentAlerts{}
+		h.sender = sent
 		late := h.scrapes(`m{id="incident"}`, from, to, incident)
 		if fault.name != "late samples" {
 			h.add(late)
@@ -162,7 +171,7 @@ func TestReplayNamesTheFault(t *testing.T) {
 		for id := range 3 {
 			h.add(h.scrapes(fmt.Sprintf(`m{id="%d"}`, id), 2*time.Minute, length, wandering(rng, 0, 1)))
 		}
-		group := randomSchedule(rng) + fmt.Sprintf("rules:\n- {alert: A, expr: m > 0, for: %s, keep_firing_for: %s}", oneOf(rng, "0s", "45s", "2m"), oneOf(rng, "0s", "1m"))
+		group := randomSchedule(rng) + "rules:\n- {alert: A, expr: m > 0, " + durations + "}"
 		configure := func(group string) {
 			if err := h.manager.Configure(settingsWith(t, group)); err != nil {
 				t.Fatal(err)
@@ -170,6 +179,9 @@ func TestReplayNamesTheFault(t *testing.T) {
 		}
 		h.startNode(group)
 		defer func() { h.kill() }()
+		if fault.name == "wait" {
+			h.sendUntil(from)
+		}
 		h.sleepUntil(from)
 		switch fault.name {
 		case "edit":
@@ -188,6 +200,9 @@ func TestReplayNamesTheFault(t *testing.T) {
 			h.startNode(group)
 		}
 		configure(group)
+		if fault.name == "wait" {
+			h.sendUntil(length)
+		}
 		h.sleepUntil(length)
 
 		r := h.replay(time.Minute, "")
@@ -197,6 +212,9 @@ func TestReplayNamesTheFault(t *testing.T) {
 		}
 		for _, a := range r.Alerts {
 			for _, d := range a.Differences {
+				if d.Cause == runner.CauseWithheld && sent.between(a.Labels, d.Start, d.End) {
+					t.Errorf("%s: %s was sent: %+v", fault.name, a.Labels, d)
+				}
 				if d.Cause != fault.cause || !strings.Contains(d.Message, fault.class) {
 					t.Errorf("%s from %v to %v\n%s\n%s: %+v", fault.name, from, to, group, a.Labels, d)
 				}
@@ -206,6 +224,72 @@ func TestReplayNamesTheFault(t *testing.T) {
 			t.Errorf("%s: the live failures are %+v", fault.name, r.LiveFailures)
 		}
 	})
+}
+
+// sentAlerts has the times at which each alert was sent as firing.
+type sentAlerts struct {
+	mu    sync.Mutex
+	times map[string][]time.Time
+}
+
+func (s *sentAlerts) Send(alerts ...*notifier.Alert) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.times == nil {
+		s.times = map[string][]time.Time{}
+	}
+	for _, a := range alerts {
+		if !a.Resolved() {
+			s.times[a.Labels.String()] = append(s.times[a.Labels.String()], time.Now())
+		}
+	}
+}
+
+func (s *sentAlerts) between(ls labels.Labels, from, to time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.times[ls.String()], func(at time.Time) bool { return !at.Before(from) && !at.After(to) })
+}
+
+// sendUntil makes a sender write on time.
+func (h *history) sendUntil(end time.Duration) {
+	for d := time.Since(h.start); d < end; d = time.Since(h.start) {
+		h.manager.Observe("t", h.scrapes(`up{job="a"}`, d, d+1, always(1)))
+		h.sleepUntil(min(d+scrapeEvery, end))
+	}
+}
+
+// An incident begins during a short stop, and ends after each of the slots in turn. That includes the last silent one.
+func TestAlertIsEitherSentOrReportedAsWithheld(t *testing.T) {
+	for _, interval := range []time.Duration{10 * time.Second, 30 * time.Second} {
+		outcomes := map[bool]bool{}
+		for end := 5*time.Minute + 15*time.Second; end < 8*time.Minute; end += 15 * time.Second {
+			synctest.Test(t, func(t *testing.T) {
+				group := fmt.Sprintf("{name: g, interval: %s, query_offset: 0s, align_evaluation_time_on_interval: true, rules: [{alert: A, expr: m > 0}]}", interval)
+				h, sent := newHistory(t), &sentAlerts{}
+				h.sender = sent
+				h.add(h.scrapes("m", 0, time.Hour, during(5*time.Minute, end)))
+				h.startNode(group)
+				h.sendUntil(5*time.Minute - time.Second)
+				h.kill()
+				h.sleepUntil(5*time.Minute + 45*time.Second)
+				h.startNode(group)
+				defer h.kill()
+				h.sendUntil(10 * time.Minute)
+
+				r, logged := h.replay(time.Minute, ""), h.logged("were not sent")
+				wasSent := sent.between(labels.FromStrings(labels.AlertName, "A"), h.start, time.Now())
+				reported := r.DifferentAlerts == 1 && r.Alerts[0].Differences[0].Cause == runner.CauseWithheld && logged == 1
+				if r.FiredAlerts != 1 || wasSent && r.DifferentAlerts+logged > 0 || !wasSent && !reported {
+					t.Errorf("every %v until %v: sent: %t, log lines: %d, replay: %+v", interval, end, wasSent, logged, r)
+				}
+				outcomes[wasSent] = true
+			})
+		}
+		if len(outcomes) != 2 {
+			t.Errorf("every %v, the only outcome was %v", interval, outcomes)
+		}
+	}
 }
 
 func TestReplayMarksWhatDependsOnEarlierTimes(t *testing.T) {
@@ -303,7 +387,7 @@ func TestReplayRequests(t *testing.T) {
 		}{
 			{loaded, "", 200, `{"summary":{"rules":2,`},
 			{loaded + "&alert=A", "", 200, "reads r as it is stored"},
-			{loaded + "&rule=2&for=0s", "", 200, `"cause":"edited"`},
+			{loaded + "&rule=2&for=0s", "", 200, `"cause":"other_for"`},
 			{start, "{name: other, rules: [{record: new, expr: m}, {alert: A, expr: new}]}", 200, "rules backfill"},
 			{start, `{name: other, rules: [{alert: A, expr: 'up{job="nobody"} == 0'}]}`, 200, `"warned":1`},
 			{loaded + "&rule=0", "", 404, "no such alerting rule"},
@@ -334,6 +418,7 @@ rules:
 - {alert: Recorded, expr: 'job:errors:sum{job="all"} > 0'}
 - {alert: Either, expr: 'up{job="nobody"} == 0 or up{job="api"} == 0'}
 - {alert: StartsLater, expr: 'up{job="later"} == 0'}
+- {alert: Monthly, expr: 'backup_failed{job="monthly"} > 0'}
 - {alert: Metric, expr: 'queue_lenght > 10'}
 - {alert: Job, expr: 'up{job="apy"} == 0'}
 - {alert: StartsMuchLater, expr: 'up{job="last"} == 0'}
@@ -348,14 +433,15 @@ func TestOnlyRulesThatCannotFireGetAWarning(t *testing.T) {
 		h.add(h.scrapes(`queue_length{job="api"}`, -time.Hour, time.Hour, always(1)))
 		h.add(h.scrapes(`up{job="later"}`, 2*time.Minute, time.Hour, always(1)))
 		h.add(h.scrapes(`up{job="last"}`, 11*time.Minute, time.Hour, always(1)))
+		h.add(h.scrapes(`backup_failed{job="monthly"}`, -240*time.Hour, -239*time.Hour, always(0)))
 		h.startNode(checkedRules)
 		for _, at := range []time.Duration{3 * time.Minute, 10 * time.Minute} {
 			h.sleepUntil(at)
 			settled := at > 5*time.Minute
 			for name, r := range h.listRules() {
-				wantsNote := slices.Contains([]string{"Errors", "Recorded", "Either", "Metric", "Job", "StartsMuchLater", "LooksBack"}, name) || name == "StartsLater" && !settled
+				wantsNote := slices.Contains([]string{"Errors", "Recorded", "Either", "Monthly", "Metric", "Job", "StartsMuchLater", "LooksBack"}, name) || name == "StartsLater" && !settled
 				wantsWarning := (name == "Job" || name == "StartsMuchLater") && settled
-				if len(r.Notes) > 0 != wantsNote || len(r.Warnings) > 0 != wantsWarning || r.CannotFire != wantsWarning {
+				if strings.Contains(fmt.Sprint(r.Notes), "was checked at") != wantsNote || len(r.Notes) > 0 != wantsNote || len(r.Warnings) > 0 != wantsWarning || r.CannotFire != wantsWarning {
 					t.Errorf("after %v: %+v", at, r)
 				}
 			}
@@ -411,12 +497,12 @@ rules:
 }
 
 func TestReplayOfThePastSaysWhatItExplains(t *testing.T) {
-	const group = `{name: g, interval: 1m, rules: [{alert: A, expr: 'up{job="nobody"} == 0'}]}`
+	const group = `{name: g, interval: 1m, rules: [{alert: A, expr: 'up{job="nobody"} == 0 or up{job="nobody"} > 1'}]}`
 	synctest.Test(t, func(t *testing.T) {
 		h := newHistory(t)
 		h.startNode("")
 		defer h.kill()
-		if r := h.replay(-48*time.Hour, group); len(r.Warnings) != 1 || r.End.Sub(r.ReasonsStart) != 999*time.Minute {
+		if r := h.replay(-48*time.Hour, group); len(r.Warnings) != 1 || len(r.Reasons) != 1 || r.End.Sub(r.ReasonsStart) != 999*time.Minute {
 			t.Errorf("until now: %+v", r)
 		}
 		past := fmt.Sprintf("start=%d&end=%d", h.start.Add(-2*time.Hour).Unix(), h.start.Add(-time.Hour).Unix())

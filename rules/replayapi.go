@@ -12,8 +12,10 @@ import (
 
 	"github.com/prometheus/common/model"
 
+	"herringbone/internal/human"
 	"herringbone/rules/runner"
 	"herringbone/rules/spec"
+	"herringbone/storage/reason"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
@@ -125,10 +127,10 @@ func redactReplay(r *runner.Replayed) {
 		r.Failures[i].Message = redact(r.Failures[i].Message)
 	}
 	for i := range r.Reasons {
-		r.Reasons[i].Text = redact(r.Reasons[i].Text)
-	}
-	for i := range r.Notes {
-		r.Notes[i] = redact(r.Notes[i])
+		why := &r.Reasons[i]
+		if text := redact(why.Text); text != why.Text && why.Kind == reason.Undetermined {
+			why.Text = reason.UndeterminedText(human.Truncate(why.Expr, spec.MaxErrorBytes), text)
+		}
 	}
 }
 

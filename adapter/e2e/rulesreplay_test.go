@@ -75,6 +75,35 @@ func TestReplayExplainsMissedAlertsOnShards(t *testing.T) {
 	m.run()
 }
 
+// The node makes up for a short stop, but sends only the state at its end.
+func TestReplayReportsAnAlertWithheldAfterAShortStop(t *testing.T) {
+	tier.In(t, tier.Normal)
+	t.Parallel()
+	const rules = "groups: [{name: g, rules: [{alert: Flicker, expr: 'vector(time()) > %d < %d'}]}]"
+	n, file := newNode(t, ""), tempRuleFile(t, fmt.Sprintf(rules, 0, 0))
+	n.appendConfig(fmt.Sprintf("global: {evaluation_interval: 1s, rule_query_offset: 4s}\nrule_files: [%q]\n", file))
+	n.startReady()
+	m := &missedAlerts{t: t, reader: n}
+	m.awaitRecord("Flicker")
+	n.process.stop()
+	began := time.Now()
+	if err := os.WriteFile(file, fmt.Appendf(nil, rules, began.Unix(), began.Unix()+2), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	await(t, "the incident to end", time.Minute, func() error {
+		if time.Since(began) < 9*time.Second {
+			return errors.New("it has not")
+		}
+		return nil
+	})
+	n.startReady()
+	m.awaitRecord("Flicker")
+	out, err := exec.CommandContext(t.Context(), adapterBinary, "rules", "replay", "--url="+n.url(""), "--start="+seconds(began), "--alert=Flicker", "--expect=same").CombinedOutput()
+	if err == nil || !bytes.Contains(out, []byte("while the rules were behind, and was not sent")) {
+		t.Errorf("%v:\n%s", err, out)
+	}
+}
+
 func (m *missedAlerts) configure(nodes ...*runningNode) {
 	m.file, m.alertmanager = tempRuleFile(m.t, missedRules), startAlertmanager(m.t, 0)
 	for _, n := range nodes {
@@ -171,7 +200,7 @@ func (m *missedAlerts) run() {
 	m.onBattery.Store(true)
 	m.awaitResult(m.prometheus, "sum_over_time(on_battery[1h:1s]) >= 2")
 	m.onBattery.Store(false)
-	m.awaitResult(m.prometheus, "max_over_time(on_battery[5s]) == 0") // A shorter stop would be made up for.
+	m.awaitResult(m.prometheus, "max_over_time(on_battery[5s]) == 0") // TestReplayReportsAnAlertWithheldAfterAShortStop has a shorter stop.
 	m.start()
 	m.awaitRecord("PowerLost")
 	m.checkReplay(began)

@@ -60,6 +60,7 @@ func (r *Runner) restoreFindings(st *ruleState) {
 	st.findings = st.saved.Findings
 	if version := ruleVersion(st.RuleDefinition, r.schedule); st.findings.Version != version {
 		st.findings = Findings{Version: version, Round: senders.RepairRounds(r.group.Tenant).AtOrBefore(time.Now())}
+		st.saved.Withheld = 0 // That record belongs to the other version.
 	}
 }
 
@@ -143,7 +144,7 @@ func (r *Runner) checkData(ctx context.Context, st *ruleState, slot time.Time) {
 	r.state.Unlock()
 	var reasons []reason.Reason
 	err := r.inBackground(ctx, func() (err error) {
-		reasons, err = r.env.Explain()(ctx, r.group.Tenant, restrict.Filter{}, st.Text, at, at, 0)
+		reasons, err = r.env.Explain()(ctx, r.group.Tenant, restrict.Filter{}, st.Text, at, at, 0, s.SenderLabels)
 		return err
 	})
 	if err != nil || r.host.CheckTenant(ctx, r.group) != nil {
@@ -151,7 +152,8 @@ func (r *Runner) checkData(ctx context.Context, st *ruleState, slot time.Time) {
 	}
 	var notes []string
 	for _, why := range reasons {
-		if text := shortText(why.Text); why.Kind.NoData() && len(notes) < maxWarnings && !slices.Contains(notes, text) {
+		text := fmt.Sprintf("%s This was checked at %s.", shortText(why.Text), formatSlot(slot))
+		if why.Kind.NoData() && len(notes) < maxWarnings && !slices.Contains(notes, text) {
 			notes = append(notes, text)
 		}
 	}
@@ -179,7 +181,7 @@ func cannotFire(reasons []reason.Reason, d *spec.RuleDefinition, s *spec.Setting
 		i := slices.IndexFunc(s.SenderLabels, func(name string) bool { return why.UnknownValues[name] != "" })
 		if i >= 0 && !mayBeWritten(why.Matchers, writers) {
 			name := s.SenderLabels[i]
-			text := fmt.Sprintf("This rule cannot fire, because no series has had %s=%q for a week. %s", name, why.UnknownValues[name], why.Text)
+			text := fmt.Sprintf("This rule cannot fire, because no stored series has %s=%q.", name, why.UnknownValues[name])
 			warnings = append(warnings, shortText(text))
 		}
 	}

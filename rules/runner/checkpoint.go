@@ -41,6 +41,8 @@ type SavedRule struct {
 	Progress progress      `json:"progress,omitzero"`
 	Repair   repairState   `json:"repair,omitzero"`
 	Findings Findings      `json:"findings,omitzero"`
+	// Withheld is the value of the latest record, if that has withheldMark.
+	Withheld float64 `json:"withheld,omitempty"`
 	// StalledAt is the slot since which every evaluation has failed for lack of data. See lacksData.
 	StalledAt time.Time `json:"stalledAt,omitzero"`
 }

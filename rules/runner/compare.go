@@ -2,6 +2,7 @@ package runner
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -31,6 +32,7 @@ type track struct {
 	fired        bool
 	replay, live promrules.AlertState // At the current slot.
 	entries      int                  // Of its lists, as far as comparison.bytes includes them.
+	sent         time.Time            // The last slot at which it fired live, and may have been sent.
 	episode
 }
 
@@ -45,6 +47,7 @@ type episode struct {
 	listed       bool      // It has a Difference.
 	firedAt      time.Time // In the replay, at a slot that was compared.
 	firedLive    bool
+	withheld     Difference // The latest slots, if it has fired live at them without having been sent.
 }
 
 // liveSeries is the unread part of a series of ALERTS.
@@ -76,6 +79,8 @@ type comparison struct {
 
 	since       time.Time // The first slot that was evaluated.
 	restCertain bool      // The alerts without an episode are certain to be inactive.
+
+	sending time.Time // The last slot at which the live rule may have sent its alerts.
 
 	chunk       *chunk
 	approximate bool // The current chunk is.
@@ -205,6 +210,9 @@ func (c *comparison) observe(slot time.Time, at int64, returned int, failure err
 	if reported {
 		c.report(slot, previous, failure, live, compared)
 	}
+	if !live.withheld && !live.outcome.failed() {
+		c.sending = slot
+	}
 	keepsState := failure != nil || live.outcome.failed()
 	c.open = slices.DeleteFunc(c.open, func(t *track) bool {
 		t.began = cmp.Or(t.began, slot)
@@ -213,6 +221,7 @@ func (c *comparison) observe(slot time.Time, at int64, returned int, failure err
 			t.updateCertainty(slot, c.keepFor)
 		}
 		if compared {
+			c.checkSent(t, slot, live)
 			c.compare(t, slot, replayed)
 		}
 		if reported {
@@ -299,6 +308,28 @@ func (c *comparison) compare(t *track, slot time.Time, replayed outcome) {
 		t.Differences, t.listed = appendLatest(t.Differences, d, &t.Truncated), true
 	}
 	t.Differences[len(t.Differences)-1].End = slot
+}
+
+// checkSent lists a difference when an alert stops firing live, and all of its records say that it was withheld.
+func (c *comparison) checkSent(t *track, slot time.Time, live record) {
+	firing, evaluated := t.live == promrules.StateFiring, live.exists && !live.outcome.failed()
+	switch {
+	case firing && !live.withheld:
+		t.sent, t.withheld = slot, Difference{}
+	case firing && !t.sent.Before(c.sending): // Renewals have kept it firing, or the replay began at silent slots and cannot tell.
+	case firing:
+		if t.withheld.Start.IsZero() {
+			t.withheld = Difference{Start: slot, Replay: t.replay.String(), Live: t.live.String(), Cause: CauseWithheld}
+		}
+		t.withheld.End = slot
+	case evaluated:
+		if d := t.withheld; !d.End.Before(c.first) {
+			d.Message = fmt.Sprintf("It fired at %s while the rules were behind, and was not sent because it ended before they caught up.", formatSlot(d.Start))
+			d.Start = later(d.Start, c.first)
+			t.Differences, t.listed = appendLatest(t.Differences, d, &t.Truncated), false
+		}
+		t.withheld = Difference{}
+	}
 }
 
 // draw adds the current states of a track to its lists.

@@ -17,7 +17,13 @@ const recordDue = 2 * maxRecordDelay
 // record is what the live lane has noted for a slot.
 type record struct {
 	exists, otherVersion bool
+	withheld             bool // See withheldMark.
 	outcome              outcome
+}
+
+func recordOf(value float64, otherVersion bool) record {
+	o := outcome(value)
+	return record{exists: true, otherVersion: otherVersion, withheld: value-float64(o) == withheldMark, outcome: o}
 }
 
 // evidence is a slot at which the live evaluation was not the same as the replayed one.
@@ -38,6 +44,8 @@ func (e *evidence) String() string {
 		return fmt.Sprintf("There is no record of an evaluation at %s with this name, group and labels.", at)
 	case e.cause == CauseEdited:
 		return fmt.Sprintf("At %s a different definition of this rule ran.%s", at, since)
+	case e.cause == CauseOtherFor:
+		return "The replay uses another for duration than the live rule."
 	case e.cause == CauseFailed:
 		return fmt.Sprintf("At %s the live evaluation failed: %s.%s", at, e.live.class(), since)
 	case e.cause == CauseChanged && e.replayed.failed():
@@ -54,6 +62,7 @@ func formatSlot(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 type recordReader struct {
 	own, others [][]promql.FPoint // The unread samples of the current chunk, by series.
 	recent      time.Time         // Later slots may not have their record yet.
+	otherFor    bool              // The replay has replaced the for of the rule.
 	latest      evidence
 	unbroken    bool // No record since that of latest has matched the replay.
 }
@@ -80,12 +89,12 @@ func takeUntil(points *[]promql.FPoint, t int64) (v float64, found bool) {
 func (r *recordReader) next(slot time.Time, at int64, replayed outcome) (live record, due bool) {
 	for i := range r.others {
 		if v, found := takeUntil(&r.others[i], at); found {
-			live = record{exists: true, otherVersion: true, outcome: outcome(v)}
+			live = recordOf(v, true)
 		}
 	}
 	for i := range r.own {
 		if v, found := takeUntil(&r.own[i], at); found {
-			live = record{exists: true, outcome: outcome(v)}
+			live = recordOf(v, false)
 		}
 	}
 	unread := func(points []promql.FPoint) bool { return len(points) > 0 }
@@ -95,6 +104,9 @@ func (r *recordReader) next(slot time.Time, at int64, replayed outcome) (live re
 	// A rule skips slots while it fails, and an earlier version may have had a longer interval.
 	explainsGap := r.unbroken && (r.latest.cause == CauseFailed || r.latest.cause == CauseEdited)
 	cause := live.differsFrom(replayed)
+	if ranAsDefined := cause == "" || cause == CauseChanged; ranAsDefined && r.otherFor {
+		cause = CauseOtherFor
+	}
 	r.unbroken = cause != ""
 	switch {
 	case cause == CauseNoRecord && explainsGap:

@@ -158,6 +158,10 @@ func (r *Runner) evalLive(ctx context.Context, t *task, e *evaluation) (promql.V
 func (r *Runner) updateAlerts(t *task, alerts []SavedAlert, s *spec.Settings) {
 	st, now := t.state, time.Now().Round(0)
 	copyNotices(alerts, st.saved.Alerts)
+	if ended := endedUnsent(alerts, st.saved.Alerts); len(ended) > 0 {
+		r.log.Warn("alerts fired and ended while the rules were behind, and were not sent", "rule", st.Name(), "alerts", len(ended),
+			"example", shortText(ended[0].Labels.String()), "fired_at", formatSlot(ended[0].FiredAt), "ended_at", formatSlot(t.slot))
+	}
 	st.saved.Alerts = alerts
 	switch {
 	case t.silent:
@@ -181,6 +185,10 @@ func (r *Runner) sendWithheld(ctx context.Context) {
 			st.saved.Alerts = slices.Clone(st.saved.Alerts) // The published state shares them.
 			r.sendAlerts(st, st.Last, h.now.Round(0), h.Settings)
 			sent = true
+			if st.saved.Withheld > 0 { // The alerts of that slot have now been sent, so its record is replaced.
+				r.env.Recorder.add(r.group, r.schedule, st.recordKey, st.Last, st.saved.Withheld-withheldMark)
+				st.saved.Withheld = 0
+			}
 		}
 	}
 	r.state.Unlock()
@@ -234,7 +242,12 @@ func (r *Runner) sendEnded(ctx context.Context) {
 
 func (r *Runner) settleLive(t *task) {
 	st, saved, failed := t.state, t.rule.save(), Temporary(t.rule.err)
-	r.env.Recorder.add(r.group, r.schedule, st.recordKey, t.slot, t.outcome())
+	value := float64(t.outcome())
+	if t.silent && t.rule.err == nil && slices.ContainsFunc(st.saved.Alerts, SavedAlert.firesOrIsKnown) {
+		value += withheldMark
+		saved.Withheld = value
+	}
+	r.env.Recorder.add(r.group, r.schedule, st.recordKey, t.slot, value)
 	if len(saved.Warnings) > 0 && len(st.saved.Warnings) == 0 {
 		r.warn("rule evaluation has warnings", "rule", st.Name(), "warning", saved.Warnings[0])
 	}

@@ -52,6 +52,25 @@ func withhold(alerts []SavedAlert) {
 	}
 }
 
+func (a SavedAlert) firesUnsent() bool { return a.Unsent && a.State() == promrules.StateFiring }
+
+// firesOrIsKnown reports whether an alert fires, either in the rule or as far as the Alertmanager knows.
+func (a SavedAlert) firesOrIsKnown() bool {
+	return a.State() == promrules.StateFiring || !a.StartsAt.IsZero()
+}
+
+// endedUnsent returns the alerts that have stopped firing since an earlier list, and that were never sent.
+func endedUnsent(alerts, before []SavedAlert) []SavedAlert {
+	if !slices.ContainsFunc(before, SavedAlert.firesUnsent) {
+		return nil
+	}
+	firing := map[uint64]bool{}
+	for i := range alerts {
+		firing[alerts[i].Labels.Hash()] = alerts[i].State() == promrules.StateFiring
+	}
+	return slices.DeleteFunc(slices.Clone(before), func(a SavedAlert) bool { return !a.firesUnsent() || firing[a.Labels.Hash()] })
+}
+
 // dueAlerts returns the alerts to send after the evaluation of a slot, and updates their notices. If no slot has been
 // held and now equals slot, they are the same as in Prometheus. The first resolution of an alert is in ended instead of due.
 func dueAlerts(alerts []SavedAlert, slot, now time.Time, resendDelay, validFor time.Duration) (due, ended []*promrules.Alert) {

@@ -40,6 +40,9 @@ const (
 	failedOther
 )
 
+// withheldMark is added to the number of series at a silent slot (see horizon.silent), if there was anything to send. It is stored too.
+const withheldMark = 0.5
+
 func (o outcome) failed() bool { return o < 0 }
 
 // class names a failure. A later release may record classes that this one does not know.
@@ -136,7 +139,7 @@ func NewRecorder(sink series.Sink, host Host) *Recorder {
 }
 
 // add queues a record. It does not block.
-func (c *Recorder) add(g *spec.Group, sc spec.Schedule, key []byte, slot time.Time, o outcome) {
+func (c *Recorder) add(g *spec.Group, sc spec.Schedule, key []byte, slot time.Time, value float64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	owner, due := recordOwner{g.Tenant, g.Deletion}, time.Now().Add(min(sc.Interval, maxRecordDelay))
@@ -150,7 +153,7 @@ func (c *Recorder) add(g *spec.Group, sc spec.Schedule, key []byte, slot time.Ti
 	}
 	q.due = earlier(q.due, due)
 	q.batch.Entries = append(q.batch.Entries, series.Entry{Key: key, Samples: 1})
-	q.batch.Samples = append(q.batch.Samples, series.Sample{T: slot.Add(-sc.Offset).UnixMilli(), V: float64(o)})
+	q.batch.Samples = append(q.batch.Samples, series.Sample{T: slot.Add(-sc.Offset).UnixMilli(), V: value})
 	c.queued[owner]++
 	c.total++
 }

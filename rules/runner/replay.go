@@ -15,6 +15,7 @@ import (
 
 	"herringbone/rules/spec"
 	"herringbone/storage/aggregate"
+	"herringbone/storage/reason"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
@@ -138,8 +139,10 @@ func newReplayer(p *Replay, env *Env, host Host) *replayer {
 		r.engine = env.RestrictedEngine(p.Filter)
 	}
 	r.schedule, r.templated = p.Group.Schedule(r.settings), strings.Contains(d.LabelSet.String(), "{{")
-	r.version = ruleVersion(d, r.schedule)
+	defined := &p.Group.ParsedRules[p.Index]
+	r.version = ruleVersion(defined, r.schedule)
 	r.history = newComparison(p.First, r.schedule.Interval, time.Duration(d.KeepFiringFor))
+	r.history.records.otherFor = d.For != defined.For
 	r.restart(d)
 	return r
 }
@@ -291,15 +294,22 @@ func (r *replayer) explain(ctx context.Context, result *Replayed) {
 	if r.rule.UsesRange {
 		start, step = end, 0
 	}
-	reasons, err := r.env.Explain()(aggregate.WithBackfill(ctx, sc.Interval), r.Group.Tenant, r.Filter, r.rule.Text, start.Add(-sc.Offset), end.Add(-sc.Offset), step)
+	reasons, err := r.env.Explain()(aggregate.WithBackfill(ctx, sc.Interval), r.Group.Tenant, r.Filter, r.rule.Text, start.Add(-sc.Offset), end.Add(-sc.Offset), step, r.settings.SenderLabels)
 	if err == nil {
 		err = r.host.CheckTenant(ctx, r.Group)
 	}
 	if err != nil {
-		result.Notes = append(result.Notes, "The reason could not be determined: "+spec.Shorten(err).Error())
-		return
+		reasons = []reason.Reason{{
+			Kind: reason.Undetermined, Expr: r.rule.Text, Text: reason.UndeterminedText(shortText(r.rule.Text), spec.Shorten(err).Error()),
+			Start: model.Time(start.Add(-sc.Offset).UnixMilli()), End: model.Time(end.Add(-sc.Offset).UnixMilli()),
+		}}
 	}
-	result.Reasons, result.ReasonsStart = reasons, start
+	result.ReasonsStart = start
+	for _, why := range reasons { // A rule can repeat a selector.
+		if !slices.ContainsFunc(result.Reasons, func(o reason.Reason) bool { return o.Text == why.Text }) {
+			result.Reasons = append(result.Reasons, why)
+		}
+	}
 	if r.UntilNow { // A sender that was missing in the past may exist by now.
 		result.Warnings = cannotFire(reasons, r.rule.RuleDefinition, r.settings, r.Graph.writersIn(r.Group.Tenant))
 	}

@@ -59,7 +59,8 @@ type Span struct {
 	Message   string    `json:"message,omitempty"` // Of the first slot.
 }
 
-// Difference covers the first to the last slot of an episode at which the replay differs from ALERTS.
+// Difference covers the first to the last slot of an episode at which the replay differs from ALERTS, or the slots at which
+// an alert fired without ever being sent.
 type Difference struct {
 	Start   time.Time `json:"start"`
 	End     time.Time `json:"end"`
@@ -78,6 +79,8 @@ const (
 	CauseEdited      Cause = "edited"
 	CauseFailed      Cause = "failed"
 	CauseChanged     Cause = "samples_changed"
+	CauseOtherFor    Cause = "other_for"
+	CauseWithheld    Cause = "not_sent" // It fired live, but only at silent slots. The states need not differ.
 	CauseUnexplained Cause = "unexplained"
 )
 

@@ -15,8 +15,8 @@ import (
 
 // Func returns the reasons why expr returns no series at any step, or none if it returns some. A step of 0 means an instant
 // query at start. It reads only the series that filter allows. It fails if expr is invalid or is not admitted. Any later
-// failure is a reason of the kind Undetermined.
-type Func func(ctx context.Context, t series.Tenant, filter restrict.Filter, expr string, start, end time.Time, step time.Duration) ([]Reason, error)
+// failure is a reason of the kind Undetermined. senderLabels are the labels for Reason.UnknownValues.
+type Func func(ctx context.Context, t series.Tenant, filter restrict.Filter, expr string, start, end time.Time, step time.Duration, senderLabels []string) ([]Reason, error)
 
 // Kind is the type of a Reason.
 type Kind string
@@ -48,6 +48,11 @@ func (k Kind) NoData() bool {
 	return k == UnknownMetric || k == Matcher || k == NoSeries || k == Ended || k == Unseen
 }
 
+// UndeterminedText is the text of a reason of the kind Undetermined.
+func UndeterminedText(expr, failure string) string {
+	return "Could not determine whether or why " + expr + " is empty: " + failure
+}
+
 // Reason is a fact about one part of an expression.
 type Reason struct {
 	Kind Kind   `json:"kind"`
@@ -63,7 +68,7 @@ type Reason struct {
 
 	// Matchers belong to the selector, if Kind.NoData.
 	Matchers []*labels.Matcher `json:"-"`
-	// UnknownValues are the label values that the selector requires, and that no series of any metric has from Start to End.
+	// UnknownValues are the values of sender labels that the selector requires, and that no stored series of any metric has.
 	// Only UnknownMetric and Matcher have any.
 	UnknownValues map[string]string `json:"-"`
 }
