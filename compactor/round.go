@@ -53,6 +53,12 @@ func (r round) isBusy(j plan.Job) bool {
 	return slices.ContainsFunc(r.running, func(o plan.Job) bool { return o.Tenant == j.Tenant && o.Partition == j.Partition })
 }
 
+// isRunning reports whether a job is one that an earlier plan has started.
+func (r round) isRunning(j plan.Job) bool {
+	id := j.ID()
+	return slices.ContainsFunc(r.running, func(o plan.Job) bool { return o.ID() == id })
+}
+
 // hasPriority is goesFirst, except that a job that has failed keeps its ordinary place, or its retries could keep all others from running.
 func (r round) hasPriority(scope series.Tenant, j plan.Job) bool {
 	return r.goesFirst != nil && r.goesFirst(scope, j) && !r.tries.hasFailed(j)
@@ -64,7 +70,7 @@ func (r round) besideRunning(jobs []plan.Job) []plan.Job {
 	reserved := map[series.Tenant]bool{} // The scopes whose working space is kept for a job that waits for its partition.
 	for _, j := range jobs {
 		for _, scope := range scopes(j) {
-			if r.isBusy(j) && r.hasPriority(scope, j) {
+			if r.isBusy(j) && r.hasPriority(scope, j) && !r.isRunning(j) {
 				reserved[scope] = true
 			}
 		}

@@ -282,17 +282,23 @@ func TestJobsThatWaitForARunningOne(t *testing.T) {
 	}
 	for what, tt := range map[string]struct {
 		pauses   bool
+		isFirst  bool // The running job is the first of the plan.
 		overfull []series.Tenant
 		want     []string
 	}{
 		"an ordinary job":       {want: []string{"new", "other", "shrinks"}},
 		"a drop that may pause": {pauses: true, want: []string{"new"}},
 		"an overfull tenant":    {overfull: []series.Tenant{"a"}, want: []string{"other", "shrinks"}},
+		"the job itself":        {isFirst: true, want: []string{"new", "other", "shrinks"}},
 		"an overfull store":     {overfull: []series.Tenant{retention.WholeStore}, want: []string{"shrinks"}},
 	} {
 		y := newTestNode(t, func(o *Options) { o.Concurrency = 8 })
 		r := round{tries: newBackoff(), running: []plan.Job{{Tenant: "a", Partition: "busy", Kind: plan.DropSamples, FreesSpace: tt.pauses}}}
 		r.goesFirst = func(scope series.Tenant, j plan.Job) bool { return j.Shrinks && slices.Contains(tt.overfull, scope) }
+		if tt.isFirst {
+			r.running = jobs[:1]
+			r.goesFirst = func(_ series.Tenant, j plan.Job) bool { return j.Partition == "busy" }
+		}
 		var got []string
 		for _, j := range y.pick(jobs, r) {
 			got = append(got, j.Partition)

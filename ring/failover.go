@@ -100,6 +100,14 @@ func (s *shardNodes) leaveSlow(n Node) {
 	}
 }
 
+// leaveForWrites makes writes try the other replicas first, for switchInterval. Reads stay, because the replica can serve them.
+func (s *shardNodes) leaveForWrites(n Node) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.refusing = n.ID
+	s.refusingAt = time.Now()
+}
+
 // interrupted returns the error for a context that ended during a request, which needed a number of the given replicas.
 //
 // A request can be slow because it is expensive, so its own timeout is longer than many clients wait. A probe is always cheap: it
@@ -125,7 +133,7 @@ func (s *shardNodes) interrupted(ctx context.Context, replicas []Node, needed in
 
 // order returns the replicas in the order in which to call them, the healthiest first. Among equals, the one in this node's
 // zone is preferred, because traffic between zones costs money. Without one, reads stay with the replica that served the last
-// one, and other calls take turns. Any replica of any release can serve any call. One that fails a write is avoided, so that a retry reaches another.
+// one, and other calls take turns. Any replica of any release can serve any call, so the order never affects a result.
 //
 // Reads that have left a replica stay with the next one for switchInterval, even in another zone. Otherwise a slow replica
 // in this zone would delay each of them.
@@ -145,7 +153,7 @@ func (s *shardNodes) order(members []Node, isRead bool) []Node {
 	prefersZone := zone != "" && (!isRead || time.Since(s.divertedAt) >= switchInterval)
 	rank := func(n Node) int {
 		switch {
-		case isRead && n.ID == s.slow:
+		case isRead && n.ID == s.slow, !isRead && n.ID == s.refusing && time.Since(s.refusingAt) < switchInterval:
 			return 3
 		case prefersZone && n.Zone == zone:
 			return 0

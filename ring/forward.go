@@ -120,7 +120,7 @@ func (s *shardNodes) forward(ctx context.Context, batch outgoingBatch) (appended
 		if err == nil {
 			result.firstAttempt = i == 0 && !result.resent
 			if result.blamesReplica() { // Otherwise every retry from its zone would meet, say, its full disk.
-				s.ring.peerOf(n).Avoid()
+				s.leaveForWrites(n)
 			}
 			return result, nil
 		}

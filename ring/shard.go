@@ -36,6 +36,9 @@ type shardNodes struct {
 	slow    string     // The ID of the replica that reads are leaving, if any. See leaveSlow.
 	slowAt  time.Time
 
+	refusing   string // The ID of the replica that last failed a write. See leaveForWrites.
+	refusingAt time.Time
+
 	divertedAt time.Time // When reads last left their first choice, because it was slow or failed. See order.
 	servedAt   time.Time // When the last read began, or zero if it failed. See doubtful.
 }

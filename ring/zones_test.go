@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/ring/peer"
 	"herringbone/storage/series"
 )
 
@@ -61,6 +62,9 @@ func TestRetriesLeaveAFailingReplicaInTheirZone(t *testing.T) {
 		}})
 		if err := sender.write("a", series.Sample{T: 2}); !errors.Is(err, series.ErrOverload) {
 			t.Fatalf("the first attempt returned %v", err)
+		}
+		if state := sender.ring.peerOf(shard[0].ring.opts.Self).State(); state != peer.Healthy {
+			t.Errorf("reads find the replica in state %v", state)
 		}
 		sender.must(sender.write("a", series.Sample{T: 2}))
 	})

@@ -142,7 +142,7 @@ func (s *Store) readPastWriters(ctx context.Context, t series.Tenant, b *series.
 	if !slices.ContainsFunc(b.Entries, func(e series.Entry) bool { return e.CheckedPoint != 0 }) {
 		return pastWriters{}
 	}
-	s.catchUpBriefly(ctx)
+	s.catchUpBriefly(ctx, t)
 	s.observeIndexGaps()
 	past := pastWriters{epoch: s.gaps.epoch()}
 	undecided := undecidedSeries(s.known.Tenant(t), b, past.epoch)
@@ -154,21 +154,26 @@ func (s *Store) readPastWriters(ctx context.Context, t series.Tenant, b *series.
 		past.series, past.err = s.readUndecided(ctx, t, &undecided)
 	}
 	if past.err != nil {
-		s.metrics.writerReadFailures.Inc()
-		s.writerReadWarning.Do(func() {
-			s.log.Warn("could not read the stored samples of OTLP senders without an ID; if replicas share a series, one of their totals may count as an increase", "tenant", t, "err", past.err)
-		})
+		s.reportWriterReadFailure(t, past.err)
 	}
 	return past
 }
 
 // catchUpBriefly keeps a replica that lags from missing a takeover that another has acknowledged, and letting the older process return.
-func (s *Store) catchUpBriefly(ctx context.Context) {
+func (s *Store) catchUpBriefly(ctx context.Context, t series.Tenant) {
 	ctx, cancel := context.WithTimeout(ctx, writerCatchUpTimeout)
 	defer cancel()
-	if s.opts.Peers.Current(ctx) != nil { // During an outage, a replica can accept writes for hours without catching up.
-		s.metrics.writerReadFailures.Inc()
+	// The write goes on. During an outage, a replica can fail to catch up for hours, which is longer than senders retry.
+	if err := s.opts.Peers.Current(ctx); err != nil {
+		s.reportWriterReadFailure(t, err)
 	}
+}
+
+func (s *Store) reportWriterReadFailure(t series.Tenant, err error) {
+	s.metrics.writerReadFailures.Inc()
+	s.writerReadWarning.Do(func() {
+		s.log.Warn("could not read the stored samples of OTLP senders without an ID; if replicas share a series, one of their totals may count as an increase", "tenant", t, "err", err)
+	})
 }
 
 // undecided describes the checked entries of a batch that memory cannot place.

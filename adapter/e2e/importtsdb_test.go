@@ -50,6 +50,8 @@ func TestImportOutOfOrderPrometheus(t *testing.T) {
 	if err != nil || len(want) != 4 {
 		t.Fatalf("%d series: %v", len(want), err)
 	}
+	// A node drops the records of another's rule evaluations, which an export contains.
+	source.mustSend(protocolOne, []sent{{labels: labels.FromStrings("__name__", "RULE_RESULT"), points: []point{floatPoint(start+3*hour+19*minute, 1)}}})
 
 	n := newNode(t, "")
 	n.startReady()

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"herringbone/remote/pipeline"
+	"herringbone/storage/series"
 )
 
 // One remote-read request verifies at most this many series and metric names.
@@ -90,16 +91,22 @@ func (s *Selection) countSamples(ctx context.Context, p part) (n uint64, err err
 		var it chunkenc.Iterator
 		set := s.series(ctx, q, p.external)
 		for set.Next() {
-			for it = set.At().Iterator(it); it.Next() != chunkenc.ValNone; {
-				n++
-			}
-			if it.Err() != nil {
-				return it.Err()
+			it = set.At().Iterator(it)
+			samples, err := countSeries(it)
+			if n += samples; err != nil {
+				return err
 			}
 		}
 		return set.Err()
 	})
 	return n, err
+}
+
+func countSeries(it chunkenc.Iterator) (samples uint64, err error) {
+	for it.Next() != chunkenc.ValNone {
+		samples++
+	}
+	return samples, it.Err()
 }
 
 // Unverified lists the periods that Compare could not read back. It returns "" if there are none.
@@ -115,6 +122,14 @@ func (c *comparison) compare(ctx context.Context, n *Node, source storage.Series
 			}
 			s := source.At()
 			ls := rename(s.Labels())
+			if ls.Get(labels.MetricName) == series.RuleResultMetric { // The node drops these, but meta.json counts them.
+				n, err := countSeries(s.Iterator(nil))
+				if err != nil {
+					return err
+				}
+				c.samples += n
+				continue
+			}
 			name := ls.String()
 			want[name] = append(want[name], s)
 			selected.add(ls)

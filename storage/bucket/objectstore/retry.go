@@ -30,6 +30,8 @@ const (
 	answer = 10 * time.Second
 	// It gets more time according to its size, at this many bytes per second, because buffers hide the end of an upload.
 	slowest = 256 << 10
+	// An upload that is still sending after so many times that period gives way to an attempt on a new connection.
+	sendingStalls = 32
 	// lastChance is the time for an attempt that starts at the deadline of its call.
 	lastChance = time.Second
 )
@@ -191,8 +193,13 @@ func (c *call) send(ctx context.Context) error {
 	allowed := min(c.stall, max(time.Until(c.deadline), lastChance))
 	watchdog := time.AfterFunc(allowed, func() { cancel(errStalled) })
 	defer watchdog.Stop()
-	ctx = context.WithValue(ctx, sendingKey{}, func() { watchdog.Reset(allowed) })
 	last := time.Now()
+	trickling := last.Add(sendingStalls * c.stall)
+	ctx = context.WithValue(ctx, sendingKey{}, func() {
+		if time.Now().Before(trickling) {
+			watchdog.Reset(allowed)
+		}
+	})
 	err := c.request(context.WithValue(ctx, progressKey{}, func() {
 		now := time.Now()
 		watchdog.Reset(c.stall)
