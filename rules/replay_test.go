@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -419,7 +420,7 @@ rules:
 - {alert: Either, expr: 'up{job="nobody"} == 0 or up{job="api"} == 0'}
 - {alert: StartsLater, expr: 'up{job="later"} == 0'}
 - {alert: Monthly, expr: 'backup_failed{job="monthly"} > 0'}
-- {alert: Metric, expr: 'queue_lenght > 10'}
+- {alert: Metric, expr: 'queue_lngth > 10'}
 - {alert: Job, expr: 'up{job="apy"} == 0'}
 - {alert: StartsMuchLater, expr: 'up{job="last"} == 0'}
 ---
@@ -492,6 +493,30 @@ rules:
 			if strings.Contains(fmt.Sprint(r.Warnings), `site="oslo"`) != missed || len(r.Warnings) > 0 != missed || r.MissedAt.IsZero() == missed {
 				t.Errorf("%+v", r)
 			}
+		}
+	})
+}
+
+func TestMissedAlertIsFoundIfLongQueriesTimeOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHistory(t)
+		h.fail = func(_ string, start, end time.Time) error {
+			if end.Sub(start) > 3*time.Minute {
+				return context.DeadlineExceeded
+			}
+			return nil
+		}
+		h.add(h.scrapes(`backlog{site="oslo"}`, -time.Hour, 5*time.Minute, always(0)))
+		h.startNode(`{name: g, rules: [{alert: A, expr: backlog > 0, for: 2m}]}`)
+		defer h.kill()
+		h.sleepUntil(15 * time.Minute)
+		late := h.scrapes(`backlog{site="oslo"}`, 5*time.Minute, 15*time.Minute, during(7*time.Minute, 12*time.Minute))
+		h.add(late)
+		h.manager.Observe("t", late)
+		h.add(h.scrapes(`backlog{site="oslo"}`, 15*time.Minute, time.Hour, always(0)))
+		h.sleepUntil(45 * time.Minute)
+		if r := h.listRules()["A"]; r.MissedAt.IsZero() {
+			t.Errorf("%+v", r)
 		}
 	})
 }

@@ -121,7 +121,7 @@ type replayer struct {
 	schedule spec.Schedule
 	engine   QueryFunc
 	version  string
-	isCheck  bool // Nobody waits for the result, so a query that times out is neither repeated nor halved.
+	isCheck  bool // Nobody waits for the result, so a query that times out is only halved, and not repeated.
 
 	rule      *rule // It lives across all chunks.
 	templated bool  // The labels of an alert can change although its series stays the same.
@@ -199,7 +199,7 @@ func (r *replayer) replay(ctx context.Context, first time.Time, n int) error {
 			r.history.skip(first, last, err)
 			r.restart(r.rule.RuleDefinition)
 			return nil
-		case n == 1 || !smallerMayWork(ctx, err) || r.isCheck && timedOut(err):
+		case n == 1 || !smallerMayWork(ctx, err):
 			return err
 		}
 	}
