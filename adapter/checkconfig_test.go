@@ -22,7 +22,7 @@ func TestCheckConfigNamesTheLimitAndItsRemedy(t *testing.T) {
 		want            string
 	}{
 		{cores: 32, memory: 24 * gib, storage: 15 * gib, want: "about 10.00 million active series"},
-		{cores: 32, memory: 8 * gib, want: "memory: for more, add memory, or raise storage.memory.\nWAL: "},
+		{cores: 32, memory: 8 * gib, want: "memory: for more, add memory, or move some from query.memory to storage.memory.\nWAL: "},
 		{cores: 32, memory: 4 * gib, roles: compacts, want: "compaction: for more, raise compaction.concurrency and compaction.memory.\n"},
 		{cores: 1, memory: 4 * gib, roles: compacts, want: "compaction: for more, add cores, and raise"},
 		{cores: 64, memory: 512 * gib, want: "flushing: for more, add a shard."},

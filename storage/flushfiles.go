@@ -27,7 +27,7 @@ const (
 	// others wait for their upload or fsync, and hold only small buffers.
 	filesInFlight = 16
 	// bytesInFlight bounds the files that are uploaded together, and a larger one is uploaded alone. Network buffers hide the progress
-	// of so few bytes, so together they must fit in the timeout of one request, also on a slow link.
+	// of so few bytes, so more of them would delay the timeout if the store hangs.
 	bytesInFlight = 2 << 20
 	// collectEarlyFrom is the size of a generation whose flush is worth additional garbage collections.
 	collectEarlyFrom = 128 << 20

@@ -28,7 +28,11 @@ func (c Config) Capacity(limit int64) (Capacity, error) {
 	}
 	if c.Roles.Has(Ingest) {
 		o := c.StorageOptions("", limit)
-		consider(o.SeriesCapacity(), "memory", "add memory, or raise storage.memory")
+		remedy := "add memory"
+		if c.Roles.Has(Query) {
+			remedy += ", or move some from query.memory to storage.memory"
+		}
+		consider(o.SeriesCapacity(), "memory", remedy)
 		consider(o.FlushCapacity(), "flushing", flushRemedy(o.FlushWorkers))
 		consider(int64(work.Cores())*seriesPerCore, "CPU", "add cores")
 	}

@@ -25,7 +25,7 @@ func supported(coresEach int, memory, memoryEach int64) int {
 }
 
 // SizingLimit returns the memory limit that the numbers of jobs and workers follow. They use what the default storage.memory and
-// query.memory leave free, so it is 0 if those two are set to more.
+// query.memory leave free, so there is one fewer of each for each job's memory that those two take in addition.
 func (c Config) SizingLimit(limit int64) int64 {
 	var excess int64
 	if c.Storage.Memory > 0 && c.Roles.Has(Ingest) {
@@ -38,10 +38,8 @@ func (c Config) SizingLimit(limit int64) int64 {
 	if c.Query.Memory > 0 {
 		excess += int64(c.Query.Memory) - c.DefaultQueryMemory(limit)
 	}
-	if excess > 0 {
-		return 0
-	}
-	return limit
+	excess = min(max(excess, 0), limit)
+	return max(0, limit-excess*(memoryPerWorker/compactor.JobMemoryBytes))
 }
 
 func backgroundWorkers(limit int64) int { return supported(coresPerWorker, limit, memoryPerWorker) }

@@ -148,6 +148,7 @@ func TestRaisedBudgetsLeaveNoMemoryForMoreWorkers(t *testing.T) {
 		"ten million series in 24 GiB":  {machine: 24 * gib, storage: 15 * gib},
 		"more for storage":              {machine: 64 * gib, storage: 40 * gib},
 		"more for queries":              {machine: 64 * gib, query: 40 * gib},
+		"a little more for storage":     {machine: 64 * gib, storage: 24 * gib, grows: true},
 		"less for storage":              {machine: 64 * gib, storage: 10 * gib, grows: true},
 		"moved from queries to storage": {machine: 64 * gib, storage: 30 * gib, query: 8 * gib, grows: true},
 	} {

@@ -186,7 +186,7 @@ podSecurityContext: { runAsNonRoot: true, runAsUser: 9201, fsGroup: 9201, seccom
 securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }
 
 # A node sizes itself by its memory limit, and can use all of it. 4Gi is enough for about 700,000 active series, 16Gi for 3.5 million
-# and 64Gi for 15 million. For those, request as much memory as the limit, and a core per 4 million series plus some for queries.
+# and 64Gi for 14 million. For those, request as much memory as the limit, and a core per 4 million series plus some for queries.
 # Without a CPU limit, a node counts the cores of its host, but its memory still bounds its concurrency.
 # See docs/operating/capacity-planning.md.
 resources:

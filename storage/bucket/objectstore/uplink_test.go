@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"io"
+	"strconv"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -59,4 +61,39 @@ func TestAnUploadThatTricklesEnds(t *testing.T) {
 			t.Errorf("got %v, want %v", err, ErrUnavailable)
 		}
 	})
+}
+
+// bufferedUplink accepts each body at once, and then sends one after the other at 64 KiB per second.
+type bufferedUplink struct {
+	*scripted
+	link chan struct{}
+}
+
+func (l bufferedUplink) Put(ctx context.Context, _ string, b Body) error {
+	select {
+	case l.link <- struct{}{}:
+		defer func() { <-l.link }()
+		return work.Sleep(ctx, time.Duration(b.Size)*time.Second/(64<<10))
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func TestUploadsThatSucceedInTurnSucceedTogether(t *testing.T) {
+	for _, size := range []int64{100 << 10, 600 << 10} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newStore(t, bufferedUplink{newScripted(), make(chan struct{}, 1)})
+			began := time.Now()
+			var uploads sync.WaitGroup
+			const files = 16
+			for i := range files {
+				uploads.Go(func() {
+					if err := s.Put(t.Context(), strconv.Itoa(i), bytes.NewReader(make([]byte, size)), size); err != nil {
+						t.Errorf("%d bytes, after %v: %v", size, time.Since(began), err)
+					}
+				})
+			}
+			uploads.Wait()
+		})
+	}
 }
