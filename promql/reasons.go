@@ -49,8 +49,7 @@ func (a *API) ExplainEmpty(ctx context.Context, t series.Tenant, filter restrict
 		}
 		admitted.Work(func() {
 			p := a.newProber(ctx, steps{start, end, step})
-			reasons = p.explainAny(part{expr: withoutParentheses(root)})
-			p.addUnknownValues(reasons, senderLabels)
+			reasons = p.addUnknownValues(p.explainAny(part{expr: withoutParentheses(root)}), senderLabels)
 		})
 		return nil
 	})

@@ -127,10 +127,10 @@ func TestUnknownValuesAreUnknownToEveryMetric(t *testing.T) {
 	}
 }
 
-func TestUnknownValuesAreUnknownAtAllTimes(t *testing.T) {
+func TestUnknownValuesAreUnknownForFiveWeeks(t *testing.T) {
 	const month = 30 * 24 * time.Hour
 	a := testAPI(t, shop(t), nil)
-	for expr, want := range map[string]int{`up{job="db"}`: 0, `up{job="db"} offset 60d`: 0, `up{code="500"}`: 0, `up{job="bd"}`: 1} {
+	for expr, want := range map[string]int{`up{job="db"}`: 0, `up{job="db"} offset 60d`: 0, `up{job="db"} @ 3500000`: 1, `up{code="500"}`: 0, `up{job="bd"}`: 1} {
 		got, err := a.ExplainEmpty(t.Context(), series.DefaultTenant, restrict.Filter{}, expr, time.Unix(0, 0).Add(month), time.Time{}, 0, []string{"job"})
 		if err != nil || len(got) != 1 || !got[0].Kind.NoData() || len(got[0].UnknownValues) != want {
 			t.Errorf("%s: got %+v, %v, want %d unknown values", expr, got, err, want)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -28,6 +27,9 @@ const (
 	searchedBefore = 7 * 24 * time.Hour
 	searchedText   = "in the queried time range or the week before it"
 )
+
+// sendersSearchedBefore is how much earlier still a sender is looked for. Together they cover a monthly job.
+const sendersSearchedBefore = 28 * 24 * time.Hour
 
 // maxListedValues is how many values of a label a reason lists.
 const maxListedValues = 10
@@ -136,9 +138,9 @@ func suggest(r *reason.Reason, word string, names []string) {
 	}
 }
 
-// addUnknownValues finds the senders that the selectors require, and that have never existed.
-func (p *prober) addUnknownValues(reasons []reason.Reason, senderLabels []string) {
-	unknown := map[string]bool{} // By matcher, because an expression often repeats one.
+// addUnknownValues finds the senders that the selectors require, and that do not exist. It stops at the first failure.
+func (p *prober) addUnknownValues(reasons []reason.Reason, senderLabels []string) []reason.Reason {
+	exists := map[string]bool{} // By matcher, because an expression often repeats one.
 	for i := range reasons {
 		r := &reasons[i]
 		if r.Kind != reason.UnknownMetric && r.Kind != reason.Matcher {
@@ -149,26 +151,26 @@ func (p *prober) addUnknownValues(reasons []reason.Reason, senderLabels []string
 			if !requiresValue(m) || !slices.Contains(senderLabels, m.Name) {
 				continue
 			}
-			if _, checked := unknown[m.String()]; !checked {
-				unknown[m.String()] = p.neverStored(m, int64(r.Start))
+			if _, checked := exists[m.String()]; !checked {
+				found, err := p.senderExists(m, r.Start.Time())
+				if err != nil {
+					text := fmt.Sprintf("Could not determine whether any series has %s: %v", m, err)
+					return append(reasons, reason.Reason{Kind: reason.Undetermined, Expr: r.Expr, Text: text, Start: r.Start, End: r.End})
+				}
+				exists[m.String()] = found
 			}
-			if unknown[m.String()] {
+			if !exists[m.String()] {
 				r.UnknownValues[m.Name] = m.Value
 			}
 		}
 	}
+	return reasons
 }
 
-// neverStored reports whether it is certain that no series matches. It reads only indexes, and those of the time before
-// recent only if it has to, because there can be years of them.
-func (p *prober) neverStored(m *labels.Matcher, recent int64) bool {
-	for _, in := range []series.TimeRange{{MinT: recent, MaxT: max(recent, time.Now().UnixMilli())}, {MinT: math.MinInt64, MaxT: recent}} {
-		q := series.Query{Matchers: []*labels.Matcher{m}, MinT: in.MinT, MaxT: in.MaxT, NoSamples: true, Unsorted: true, Limit: 1}
-		if found, err := p.selectsAny(q); found || err != nil {
-			return false
-		}
-	}
-	return true
+// senderExists reads only indexes.
+func (p *prober) senderExists(m *labels.Matcher, searched time.Time) (bool, error) {
+	from := searched.Add(-sendersSearchedBefore).UnixMilli()
+	return p.selectsAny(series.Query{Matchers: []*labels.Matcher{m}, MinT: from, MaxT: max(searched.UnixMilli(), time.Now().UnixMilli()), NoSamples: true, Unsorted: true, Limit: 1})
 }
 
 func (p *prober) source() queryable.Tenants { return queryable.Tenants{Of: p.api.opts.Source} }

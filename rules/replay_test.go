@@ -497,11 +497,13 @@ rules:
 	})
 }
 
-func TestMissedAlertIsFoundIfLongQueriesTimeOut(t *testing.T) {
+func TestCheckThatTimesOutIsLoggedAndNotRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHistory(t)
+		timeouts := 0
 		h.fail = func(_ string, start, end time.Time) error {
 			if end.Sub(start) > 3*time.Minute {
+				timeouts++
 				return context.DeadlineExceeded
 			}
 			return nil
@@ -515,8 +517,17 @@ func TestMissedAlertIsFoundIfLongQueriesTimeOut(t *testing.T) {
 		h.manager.Observe("t", late)
 		h.add(h.scrapes(`backlog{site="oslo"}`, 15*time.Minute, time.Hour, always(0)))
 		h.sleepUntil(45 * time.Minute)
-		if r := h.listRules()["A"]; r.MissedAt.IsZero() {
-			t.Errorf("%+v", r)
+		logged := h.logged("could not check whether late samples")
+		h.change(func() {
+			if logged != 1 || timeouts != 1 {
+				t.Errorf("%d log lines for %d timeouts", logged, timeouts)
+			}
+			h.fail = nil
+		})
+		// The samples explain an alert that was never pending, whatever the for of the replay.
+		query := fmt.Sprintf("start=%d&for=0s", h.start.Unix())
+		if body := h.requestReplay(query, `{name: g, rules: [{alert: A, expr: backlog > 0, for: 2m}]}`).Body.String(); !strings.Contains(body, `"cause":"samples_changed"`) {
+			t.Error(body)
 		}
 	})
 }

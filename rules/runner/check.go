@@ -162,7 +162,10 @@ func (r *Runner) checkData(ctx context.Context, st *ruleState, slot time.Time) {
 	r.state.Lock()
 	defer r.state.Unlock()
 	f := &st.findings
+	isUndetermined := slices.ContainsFunc(reasons, func(why reason.Reason) bool { return why.Kind == reason.Undetermined })
 	switch {
+	case isUndetermined && len(f.CannotFire) > 0: // A failed probe does not disprove the warning.
+		return
 	case len(notes) > 0 && len(f.Notes) == 0:
 		f.NoDataSince, f.NextCheck, warnings = slot, r.schedule.After(slot.Add(s.MaxWait+r.schedule.Offset)), nil
 	case len(warnings) > 0:
@@ -181,7 +184,7 @@ func cannotFire(reasons []reason.Reason, d *spec.RuleDefinition, s *spec.Setting
 		i := slices.IndexFunc(s.SenderLabels, func(name string) bool { return why.UnknownValues[name] != "" })
 		if i >= 0 && !mayBeWritten(why.Matchers, writers) {
 			name := s.SenderLabels[i]
-			text := fmt.Sprintf("This rule cannot fire, because no stored series has %s=%q.", name, why.UnknownValues[name])
+			text := fmt.Sprintf("This rule cannot fire, because no series has had %s=%q for five weeks.", name, why.UnknownValues[name])
 			warnings = append(warnings, shortText(text))
 		}
 	}
@@ -246,7 +249,12 @@ func (r *Runner) findMissed(ctx context.Context, st *ruleState, first, last time
 	}
 	result := p.run(ctx)
 	undecided = p.history.undecided
-	if result.Incomplete != "" {
+	switch {
+	case ctx.Err() == nil && timedOut(p.failure): // The next round would have a longer range, and keep the group's repairs waiting again.
+		r.log.Warn("could not check whether late samples have made a rule miss an alert; use \"herringbone rules replay\"",
+			"rule", st.Name(), "from", formatSlot(first), "to", formatSlot(last), "err", p.failure)
+		undecided = time.Time{}
+	case p.failure != nil:
 		stopped := later(result.End, r.schedule.After(last.Add(-showMissedFor))) // An older alert would not be shown.
 		undecided = earlier(cmp.Or(undecided, stopped), stopped)
 	}

@@ -80,7 +80,9 @@ type comparison struct {
 	since       time.Time // The first slot that was evaluated.
 	restCertain bool      // The alerts without an episode are certain to be inactive.
 
-	sending time.Time // The last slot at which the live rule may have sent its alerts.
+	sending        time.Time // The last slot at which the live rule may have sent its alerts.
+	beginsWithheld bool      // There was none before the first reported slot, which is silent.
+	otherFor       bool      // The replay has replaced the for of the rule.
 
 	chunk       *chunk
 	approximate bool // The current chunk is.
@@ -213,6 +215,7 @@ func (c *comparison) observe(slot time.Time, at int64, returned int, failure err
 	if !live.withheld && !live.outcome.failed() {
 		c.sending = slot
 	}
+	c.beginsWithheld = c.beginsWithheld || reported && live.withheld && c.sending.IsZero()
 	keepsState := failure != nil || live.outcome.failed()
 	c.open = slices.DeleteFunc(c.open, func(t *track) bool {
 		t.began = cmp.Or(t.began, slot)
@@ -295,6 +298,11 @@ func (c *comparison) compare(t *track, slot time.Time, replayed outcome) {
 		postponed := t.replay == promrules.StateFiring && t.live == promrules.StatePending
 		if postponed && t.interruption.cause != "" { // A later record can differ because of any other alert.
 			*t.divergence = t.interruption
+		}
+		bothActive := t.replay != promrules.StateInactive && t.live != promrules.StateInactive
+		onlyTimersDiffer := t.divergence.cause == CauseUnexplained || t.divergence.cause == CauseChanged && bothActive
+		if c.otherFor && onlyTimersDiffer {
+			t.divergence.cause = CauseOtherFor
 		}
 	}
 	if t.replay == promrules.StateFiring {

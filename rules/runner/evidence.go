@@ -62,7 +62,6 @@ func formatSlot(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 type recordReader struct {
 	own, others [][]promql.FPoint // The unread samples of the current chunk, by series.
 	recent      time.Time         // Later slots may not have their record yet.
-	otherFor    bool              // The replay has replaced the for of the rule.
 	latest      evidence
 	unbroken    bool // No record since that of latest has matched the replay.
 }
@@ -104,9 +103,6 @@ func (r *recordReader) next(slot time.Time, at int64, replayed outcome) (live re
 	// A rule skips slots while it fails, and an earlier version may have had a longer interval.
 	explainsGap := r.unbroken && (r.latest.cause == CauseFailed || r.latest.cause == CauseEdited)
 	cause := live.differsFrom(replayed)
-	if ranAsDefined := cause == "" || cause == CauseChanged; ranAsDefined && r.otherFor {
-		cause = CauseOtherFor
-	}
 	r.unbroken = cause != ""
 	switch {
 	case cause == CauseNoRecord && explainsGap:

@@ -69,7 +69,7 @@ func (p *Replay) definition() *spec.RuleDefinition {
 func (p *Replay) Run(ctx context.Context, env *Env, host Host) *Replayed {
 	r := newReplayer(p, env, host)
 	result := r.run(ctx)
-	result.Notes = p.notes()
+	result.Notes = append(p.notes(), result.Notes...)
 	if result.Incomplete == "" && !r.history.everActive {
 		r.explain(ctx, result)
 	}
@@ -121,7 +121,7 @@ type replayer struct {
 	schedule spec.Schedule
 	engine   QueryFunc
 	version  string
-	isCheck  bool // Nobody waits for the result, so a query that times out is only halved, and not repeated.
+	isCheck  bool // Nobody waits for the result, so a query that times out is neither repeated nor halved.
 
 	rule      *rule // It lives across all chunks.
 	templated bool  // The labels of an alert can change although its series stays the same.
@@ -130,6 +130,7 @@ type replayer struct {
 
 	chunkBytes               int64
 	evaluations, failedSlots int
+	failure                  error // What ended the replay early.
 }
 
 func newReplayer(p *Replay, env *Env, host Host) *replayer {
@@ -142,7 +143,7 @@ func newReplayer(p *Replay, env *Env, host Host) *replayer {
 	defined := &p.Group.ParsedRules[p.Index]
 	r.version = ruleVersion(defined, r.schedule)
 	r.history = newComparison(p.First, r.schedule.Interval, time.Duration(d.KeepFiringFor))
-	r.history.records.otherFor = d.For != defined.For
+	r.history.otherFor = d.For != defined.For
 	r.restart(d)
 	return r
 }
@@ -176,7 +177,10 @@ func (r *replayer) run(ctx context.Context) *Replayed {
 	result.Name, result.Index, result.Query, result.Compared = r.rule.Alert, r.Index, r.rule.Text, r.Compare
 	result.For, result.Interval, result.QueryOffset = r.For.Seconds(), r.schedule.Interval.Seconds(), r.schedule.Offset.Seconds()
 	if err != nil {
-		result.Incomplete = spec.Shorten(err).Error()
+		result.Incomplete, r.failure = spec.Shorten(err).Error(), err
+	}
+	if r.history.beginsWithheld {
+		result.Notes = append(result.Notes, "The rules were behind at the start of this replay. Start earlier to see whether the alerts of that time were sent.")
 	}
 	return result
 }
@@ -199,7 +203,7 @@ func (r *replayer) replay(ctx context.Context, first time.Time, n int) error {
 			r.history.skip(first, last, err)
 			r.restart(r.rule.RuleDefinition)
 			return nil
-		case n == 1 || !smallerMayWork(ctx, err):
+		case n == 1 || !smallerMayWork(ctx, err) || r.isCheck && timedOut(err):
 			return err
 		}
 	}
@@ -294,7 +298,11 @@ func (r *replayer) explain(ctx context.Context, result *Replayed) {
 	if r.rule.UsesRange {
 		start, step = end, 0
 	}
-	reasons, err := r.env.Explain()(aggregate.WithBackfill(ctx, sc.Interval), r.Group.Tenant, r.Filter, r.rule.Text, start.Add(-sc.Offset), end.Add(-sc.Offset), step, r.settings.SenderLabels)
+	var senderLabels []string
+	if r.UntilNow { // A sender that was missing in the past may exist by now.
+		senderLabels = r.settings.SenderLabels
+	}
+	reasons, err := r.env.Explain()(aggregate.WithBackfill(ctx, sc.Interval), r.Group.Tenant, r.Filter, r.rule.Text, start.Add(-sc.Offset), end.Add(-sc.Offset), step, senderLabels)
 	if err == nil {
 		err = r.host.CheckTenant(ctx, r.Group)
 	}
@@ -310,7 +318,5 @@ func (r *replayer) explain(ctx context.Context, result *Replayed) {
 			result.Reasons = append(result.Reasons, why)
 		}
 	}
-	if r.UntilNow { // A sender that was missing in the past may exist by now.
-		result.Warnings = cannotFire(reasons, r.rule.RuleDefinition, r.settings, r.Graph.writersIn(r.Group.Tenant))
-	}
+	result.Warnings = cannotFire(reasons, r.rule.RuleDefinition, r.settings, r.Graph.writersIn(r.Group.Tenant))
 }

@@ -68,7 +68,7 @@ type Reason struct {
 
 	// Matchers belong to the selector, if Kind.NoData.
 	Matchers []*labels.Matcher `json:"-"`
-	// UnknownValues are the values of sender labels that the selector requires, and that no stored series of any metric has.
+	// UnknownValues are the values of sender labels that the selector requires, and that no series has had since four weeks before Start.
 	// Only UnknownMetric and Matcher have any.
 	UnknownValues map[string]string `json:"-"`
 }

@@ -32,7 +32,7 @@ const (
 	slowest = 256 << 10
 	// slowestLink is the rate in bytes per second that concurrent uploads are expected to have together.
 	slowestLink = 16 << 10
-	// An upload that is still sending after so many times that period gives way to an attempt on a new connection.
+	// An upload that is still sending after so many times that period fails, so that its caller can begin again.
 	sendingStalls = 32
 	// lastChance is the time for an attempt that starts at the deadline of its call.
 	lastChance = time.Second
