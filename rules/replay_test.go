@@ -497,7 +497,7 @@ rules:
 	})
 }
 
-func TestCheckThatTimesOutIsLoggedAndNotRepeated(t *testing.T) {
+func TestCheckThatKeepsTimingOutIsGivenUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHistory(t)
 		timeouts := 0
@@ -516,10 +516,10 @@ func TestCheckThatTimesOutIsLoggedAndNotRepeated(t *testing.T) {
 		h.add(late)
 		h.manager.Observe("t", late)
 		h.add(h.scrapes(`backlog{site="oslo"}`, 15*time.Minute, time.Hour, always(0)))
-		h.sleepUntil(45 * time.Minute)
+		h.sleepUntil(3 * time.Hour)
 		logged := h.logged("could not check whether late samples")
 		h.change(func() {
-			if logged != 1 || timeouts != 1 {
+			if logged != 1 || timeouts > 7 {
 				t.Errorf("%d log lines for %d timeouts", logged, timeouts)
 			}
 			h.fail = nil

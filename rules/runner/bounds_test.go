@@ -42,3 +42,14 @@ func TestOneTenantCannotFillTheQueueOfRecords(t *testing.T) {
 		t.Errorf("%d records of %d tenants are left: %v", c.total, len(c.queued), err)
 	}
 }
+
+func TestRecordOfWithheldAlertsIsDueAtOnce(t *testing.T) {
+	for value, waiting := range map[float64]int{1: 1, 1 + withheldMark: 0} {
+		n := newNode(t, "", oneRule)
+		c := NewRecorder(n, n)
+		c.add(&spec.Group{Tenant: "t"}, spec.Schedule{Interval: time.Hour}, nil, time.Now(), value)
+		if err := c.Flush(t.Context()); err != nil || c.total != waiting {
+			t.Errorf("value %v: %d records are waiting: %v", value, c.total, err)
+		}
+	}
+}

@@ -27,6 +27,8 @@ import (
 const (
 	checkDataEvery = time.Hour
 	showMissedFor  = 24 * time.Hour
+	// A check that times out has a longer range in each round, so it is given up at this length. Otherwise it would block all later ones.
+	repeatTimedOutFor = time.Hour
 )
 
 // Findings are what the checks know about one version of an alerting rule.
@@ -250,7 +252,7 @@ func (r *Runner) findMissed(ctx context.Context, st *ruleState, first, last time
 	result := p.run(ctx)
 	undecided = p.history.undecided
 	switch {
-	case ctx.Err() == nil && timedOut(p.failure): // The next round would have a longer range, and keep the group's repairs waiting again.
+	case ctx.Err() == nil && timedOut(p.failure) && last.Sub(first) > repeatTimedOutFor:
 		r.log.Warn("could not check whether late samples have made a rule miss an alert; use \"herringbone rules replay\"",
 			"rule", st.Name(), "from", formatSlot(first), "to", formatSlot(last), "err", p.failure)
 		undecided = time.Time{}

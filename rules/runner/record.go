@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"sync"
 	"time"
@@ -143,6 +144,9 @@ func (c *Recorder) add(g *spec.Group, sc spec.Schedule, key []byte, slot time.Ti
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	owner, due := recordOwner{g.Tenant, g.Deletion}, time.Now().Add(min(sc.Interval, maxRecordDelay))
+	if value != math.Trunc(value) { // It has withheldMark. A crash should not hide that alerts were not sent.
+		due = time.Now()
+	}
 	if c.sink == nil || c.queued[owner] >= maxQueuedRecords-c.total {
 		return
 	}
