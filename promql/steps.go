@@ -35,10 +35,14 @@ func splitIntoRuns(start time.Time, periods []time.Duration) []run {
 // bindRange replaces start(), end(), range() and step() with numbers. The engine would take the first three from one run instead
 // of the whole range, and outside a duration, its step() is 0 in a run of one step. Syntax errors are left to the parser.
 func bindRange(expr string, start, end time.Time, step time.Duration) string {
-	millis := map[parser.ItemType]int64{
+	return bindCalls(expr, map[parser.ItemType]int64{
 		parser.START: start.UnixMilli(), parser.END: end.UnixMilli(),
 		parser.RANGE: end.UnixMilli() - start.UnixMilli(), parser.STEP: step.Milliseconds(),
-	}
+	})
+}
+
+// bindCalls replaces all calls of the functions in millis with their values.
+func bindCalls(expr string, millis map[parser.ItemType]int64) string {
 	// The lexer rejects the colon in x[step():1h] unless it has seen a number in brackets. One pass supplies that number, and
 	// the next one gets past it.
 	for {

@@ -107,7 +107,10 @@ func (q *query) delete() (*Answer, error) {
 
 // deletable finds the table and refuses those that are made of others.
 func (q *query) deletable(ref syntax.Table) (plan.Table, error) {
-	if tables.IsMade(ref) {
+	if view, ok := q.schema.Views.Find(ref); ok {
+		return plan.Table{}, syntax.ErrorAt(-1, "cannot delete from %s: it is a view, whose rows are computed from metrics", view.Name)
+	}
+	if q.schema.IsMade(ref) {
 		return plan.Table{}, syntax.ErrorAt(-1, "cannot delete from %s: DELETE supports only metric tables and the samples table", ref.Name)
 	}
 	table, err := q.schema.Find(ref)

@@ -61,7 +61,7 @@ func NewEngine(o EngineOptions) (*Engine, error) {
 	space.Register(o.Registerer)
 	e := &Engine{
 		opts: o, disk: space, trees: newTrees(),
-		tables:  tables.NewNode(tables.Options{Store: o.Store, Running: o.Tracker, Usage: o.Usage}),
+		tables:  tables.NewNode(tables.Options{Store: o.Store, Running: o.Tracker, Usage: o.Usage, Views: o.Views}),
 		metrics: newMetrics(o.Registerer),
 
 		restartSlots: work.NewFairSemaphore[series.Tenant](int64(max(o.Pool.Children()-1, 1)), nil),
@@ -220,6 +220,8 @@ type EngineOptions struct {
 	PromQL PromQL
 	// Series evaluates the table function series. If it is nil, that is not available.
 	Series SeriesLookup
+	// Views returns a tenant's PromQL views, which require PromQL. If it is nil, there are none.
+	Views func(series.Tenant) tables.PromQLViews
 	// Gate is what a tenant may ask. nil: anything.
 	Gate *limits.Limiter
 	// Usage calls fn with what was used on the days from … to, see series.Day, by whom the context's request may ask for.

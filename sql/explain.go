@@ -183,6 +183,9 @@ func (q *query) physical() (string, error) {
 	for _, fact := range q.report.narrowedBy {
 		line(&b, 0, "NarrowExec: %s", fact)
 	}
+	for _, view := range q.report.views {
+		line(&b, 0, "ViewExec: %s", view)
+	}
 	indent := 0
 	if p := q.report.progress; p != nil {
 		p.write(&b)

@@ -43,8 +43,8 @@ func (q *query) makeTable(ref syntax.Table) error {
 // stubs make every table visible that the statement does not read.
 func (q *query) stubs() error {
 	var read []string
-	for _, ref := range q.samplesRefs() {
-		if tables.SchemaOf(ref) == tables.Main {
+	for _, ref := range q.statement.Tables {
+		if ref.Schema == "" {
 			read = append(read, syntax.Fold(ref.Name))
 		}
 	}

@@ -61,7 +61,8 @@ func (q *query) loadResult(call *syntax.PromQL, table promTable) (err error) {
 			return err
 		}
 	}
-	if err := q.loadPromTable(call.Table, sets, table); err != nil {
+	labelMap := plan.MapColumn("labels", func(id int64, add func(k, v string)) { sets[id].Range(func(l labels.Label) { add(l.Name, l.Value) }) })
+	if err := q.loadPromTable(call.Table, call.Table, table, []plan.ArrowColumn[int64]{labelMap}, len(sets)); err != nil {
 		return fmt.Errorf("load the result of %s: %w", call.Function, err)
 	}
 	return nil
@@ -125,25 +126,23 @@ func (q *query) reservePromRow(rows int) error {
 	return q.memory.Grow(q.ctx, promChunk*promRowBytes)
 }
 
-// loadPromTable creates a view that joins the rows with their labels, so that each label set is sent only once.
-func (q *query) loadPromTable(view string, sets []labels.Labels, table promTable) error {
-	err := q.session.Load(q.ctx, view+"_points", table.write)
+// loadPromTable creates a view that joins the rows with their labels, so that each label set is sent only once. The names of its two
+// tables start with prefix. labelColumns take the index of a set.
+func (q *query) loadPromTable(view, prefix string, table promTable, labelColumns []plan.ArrowColumn[int64], sets int) error {
+	err := q.session.Load(q.ctx, prefix+"_points", table.write)
 	if err != nil {
 		return err
 	}
-	ids := make([]int64, len(sets))
+	ids := make([]int64, sets)
 	for i := range ids {
 		ids[i] = int64(i)
 	}
-	err = q.session.Load(q.ctx, view+"_series", func(w io.Writer) error {
-		return plan.WriteRows(w, []plan.ArrowColumn[int64]{
-			plan.IntColumn("series", func(id int64) int64 { return id }),
-			plan.MapColumn("labels", func(id int64, add func(k, v string)) { sets[id].Range(func(l labels.Label) { add(l.Name, l.Value) }) }),
-		}, ids)
+	err = q.session.Load(q.ctx, prefix+"_series", func(w io.Writer) error {
+		return plan.WriteRows(w, append(labelColumns, plan.IntColumn("series", func(id int64) int64 { return id })), ids)
 	})
 	if err != nil {
 		return err
 	}
 	return q.session.Exec(q.ctx, fmt.Sprintf(
-		`CREATE VIEW %[1]s AS SELECT time::TIMESTAMPTZ AS time, %[2]s FROM %[1]s_points JOIN %[1]s_series USING (series)`, view, table.columns()))
+		`CREATE VIEW %s AS SELECT time::TIMESTAMPTZ AS time, %s FROM %[3]s_points JOIN %[3]s_series USING (series)`, view, table.columns(), prefix))
 }

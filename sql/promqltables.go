@@ -2,6 +2,7 @@ package sql
 
 import (
 	"io"
+	"math"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -26,6 +27,7 @@ type pointTable struct {
 	chunks     []pointChunk
 	rows       int
 	histograms bool // Without any, the columns count and sum are not sent. They would be two fifths of the table.
+	nanIsNull  bool
 }
 
 // pointChunk has up to promChunk points, by column.
@@ -64,7 +66,8 @@ func (table *pointTable) add(series, t int64, v float64, h *histogram.FloatHisto
 	b := &table.chunks[len(table.chunks)-1]
 	b.series, b.times = append(b.series, series), append(b.times, arrow.Timestamp(t))
 	b.values, b.sums = append(b.values, v), append(b.sums, sum)
-	b.isFloat, b.isHistogram = append(b.isFloat, h == nil), append(b.isHistogram, h != nil)
+	isNull := table.nanIsNull && math.IsNaN(v)
+	b.isFloat, b.isHistogram = append(b.isFloat, h == nil && !isNull), append(b.isHistogram, h != nil)
 	return nil
 }
 

@@ -88,6 +88,7 @@ type report struct {
 	progress       *progress
 	notProgressive string
 	narrowedBy     []string // What a first look has found; see query.narrow.
+	views          []string // What was evaluated of each view.
 	windows        int      // Of a result that is streamed; see query.windows.
 }
 
@@ -235,6 +236,9 @@ func (q *query) run() (*Answer, error) {
 		return q.delete()
 	}
 	if err := q.loadPromQL(); err != nil {
+		return nil, err
+	}
+	if err := q.loadViews(); err != nil {
 		return nil, err
 	}
 	if err := q.relate(); err != nil {

@@ -119,7 +119,7 @@ func (q *query) resolve() ([]scan.Ref, error) {
 	if err != nil {
 		return nil, err
 	}
-	q.statement.Resolve(columnTypes(q.samplesRefs(), found))
+	q.statement.Resolve(q.columnTypes(found))
 	var refs []scan.Ref
 	names := map[string]scan.Ref{}
 	for i, table := range q.samplesRefs() {
@@ -137,11 +137,16 @@ func (q *query) resolve() ([]scan.Ref, error) {
 	return refs, nil
 }
 
-// columnTypes returns the schema of the tables that refs name.
-func columnTypes(refs []syntax.Table, found []plan.Table) syntax.Schema {
+// columnTypes returns the schema of the statement's views, and of the tables that were found for samplesRefs.
+func (q *query) columnTypes(found []plan.Table) syntax.Schema {
 	byName := map[[2]string]*plan.Table{}
-	for i, ref := range refs {
+	for i, ref := range q.samplesRefs() {
 		byName[[2]string{ref.Schema, ref.Name}] = &found[i]
+	}
+	for _, ref := range q.statement.Tables {
+		if view, ok := q.schema.Views.Find(ref); ok {
+			byName[[2]string{ref.Schema, ref.Name}] = new(view.Table())
+		}
 	}
 	return func(ref *syntax.Table, column string) (kind string, known bool) {
 		t := byName[[2]string{ref.Schema, ref.Name}]
@@ -159,7 +164,7 @@ func columnTypes(refs []syntax.Table, found []plan.Table) syntax.Schema {
 func (q *query) samplesRefs() []syntax.Table {
 	var refs []syntax.Table
 	for _, ref := range q.statement.Tables {
-		if !tables.IsMade(ref) {
+		if !q.schema.IsMade(ref) {
 			refs = append(refs, ref)
 		}
 	}

@@ -34,6 +34,8 @@ type TenantSettings struct {
 	Alertmanager string `yaml:"alertmanager,omitempty"`
 	// Reads to reject. This is not a key of Limits, because an earlier release would then ignore all of the tenant's limits.
 	BlockedQueries []BlockedQuery `yaml:"blocked_queries,omitempty"`
+	// PromQL expressions that SQL reads as tables, by name.
+	Views map[string]View `yaml:"views,omitempty"`
 }
 
 // IcebergTenants returns the tenants that have the iceberg setting.
@@ -90,6 +92,9 @@ func CheckTenantSettings(text []byte) error {
 		return err
 	}
 	if _, err := s.Blocked(); err != nil {
+		return err
+	}
+	if _, err := s.PromQLViews(); err != nil {
 		return err
 	}
 	const name = "placeholder"

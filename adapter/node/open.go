@@ -277,7 +277,7 @@ func (n *node) openSQL() (http.Handler, func(context.Context) error, error) {
 	o.Store, o.Pool, o.Registerer, o.Memory = n.store, pool, prometheus.Registerer(n.registry), n.queryMemory
 	o.Tracker, o.Names, o.Gate, o.Usage = n.tracker, n.askedFor, n.limits, n.usageOf
 	o.Delete, o.PromQL, o.Series, o.Filter = n.store.Delete, n.eachPoint, n.eachSeries, access.Filter
-	o.CheckDelete = n.store.CheckDelete
+	o.CheckDelete, o.Views = n.store.CheckDelete, n.viewsOf
 	o.MayDelete = func(ctx context.Context, zone string) error {
 		if !n.routes.adminEnabled(ctx) {
 			return errors.New("DELETE is disabled: start the node with --web.enable-admin-api")

@@ -86,10 +86,20 @@ func (n *node) openRules() error {
 	return err
 }
 
-// checkTenantSettings also checks that the tenant's Alertmanager is in this node's configuration.
+// checkTenantSettings also checks what depends on this node's configuration: the tenant's Alertmanager and the expressions of its views.
 func (n *node) checkTenantSettings(text json.RawMessage) error {
-	if s, err := config.ParseTenantSettings(text); err == nil && s.Alertmanager != "" && !n.rules.HasAlertmanager(s.Alertmanager) {
+	s, err := config.ParseTenantSettings(text)
+	if err != nil {
+		return err
+	}
+	if s.Alertmanager != "" && !n.rules.HasAlertmanager(s.Alertmanager) {
 		return series.Errorf(series.ErrInvalid, "alertmanager: alerting.named_alertmanagers has no entry %.100q", s.Alertmanager)
+	}
+	views, _ := s.PromQLViews() // CheckTenantSettings reports the others.
+	for name, v := range views {
+		if err := n.promql.Load().CheckView(v.Expr, v.Step, v.Labels); err != nil {
+			return series.Errorf(series.ErrInvalid, "views.%s: expr: %w", name, err)
+		}
 	}
 	return config.CheckTenantSettings(text)
 }

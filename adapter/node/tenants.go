@@ -14,6 +14,7 @@ import (
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
 	"herringbone/compactor"
+	"herringbone/sql/tables"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
 )
@@ -109,6 +110,7 @@ type tenantLimits struct {
 	overrides map[series.Tenant]*limits.Limits
 	defaults  *limits.Limits
 	config    config.Config // Includes the settings of the tenants.
+	views     map[series.Tenant]map[string]tables.PromQLView
 }
 
 func (l *tenantLimits) of(t series.Tenant) *limits.Limits {
@@ -118,10 +120,22 @@ func (l *tenantLimits) of(t series.Tenant) *limits.Limits {
 	return l.defaults
 }
 
+// viewsOf returns a tenant's views. Like rules, they wait for samples that are still on their way.
+func (n *node) viewsOf(t series.Tenant) tables.PromQLViews {
+	l := n.tenantLimits.Load()
+	return tables.PromQLViews{ByName: l.views[t], Until: time.Now().Add(-time.Duration(l.config.Global.RuleQueryOffset))}
+}
+
 // limitsOf returns the limits of c with those that are set for tenants in the catalog.
 func (n *node) limitsOf(c config.Config) *tenantLimits {
 	all := &tenantLimits{overrides: map[series.Tenant]*limits.Limits{}, defaults: c.Limits.Limits(), config: n.withTenants(c)}
+	all.views = map[series.Tenant]map[string]tables.PromQLView{}
 	for t, s := range n.tenantSettings() {
+		views, err := s.PromQLViews()
+		if err != nil {
+			n.log.Error("ignoring invalid views", "tenant", t, "err", err)
+		}
+		all.views[t] = views
 		if own, err := s.LimitsOver(c.Limits); err != nil {
 			n.log.Error("could not apply tenant limits, using the default limits", "tenant", t, "err", err)
 		} else if !reflect.DeepEqual(own, c.Limits) {

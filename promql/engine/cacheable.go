@@ -32,13 +32,13 @@ func (e *Engine) keeps(o QueryOptions, expr parser.Expr) error {
 	case e.Results == nil:
 		return errNothingKept
 	case o.NoCache:
-		return errors.Join(errWithoutCache, e.divisible(expr))
+		return errors.Join(errWithoutCache, e.Divisible(expr))
 	}
-	return e.divisible(expr)
+	return e.Divisible(expr)
 }
 
-// divisible returns an error unless the result of expr can be put together from results for parts of its range.
-func (e *Engine) divisible(expr parser.Expr) error {
+// Divisible returns an error unless the result of expr can be put together from results for parts of its range.
+func (e *Engine) Divisible(expr parser.Expr) error {
 	return dependence(expr, e.options.LateNames)
 }
 

@@ -172,7 +172,7 @@ func (q *query) peersFor(ctx context.Context, stmt *parser.EvalStmt) ([]string, 
 	case q.options.NoSplit:
 		return nil, errWithoutSplit
 	}
-	if err := q.engine.divisible(q.parsed); err != nil {
+	if err := q.engine.Divisible(q.parsed); err != nil {
 		return nil, err
 	}
 	shortest := max(s.minLength, stmt.Interval)

@@ -25,21 +25,23 @@ var systemTables = []Made{
 	{"usage", "day DATE, tenant VARCHAR, metric VARCHAR, samples BIGINT, refused_samples BIGINT, active_series BIGINT, created_series BIGINT, received_bytes BIGINT, stored_bytes BIGINT, queries BIGINT, read_samples BIGINT, cpu_seconds DOUBLE, metric_reads BIGINT", writeUsage},
 	{"queries", "id BIGINT, started TIMESTAMPTZ, seconds DOUBLE, state VARCHAR, sql VARCHAR, rows BIGINT, bytes BIGINT, error VARCHAR", writeQueries},
 	{"columns", "table_name VARCHAR, table_id BIGINT, position BIGINT, name VARCHAR, type VARCHAR", writeColumns},
+	{"views", "name VARCHAR, expr VARCHAR, step VARCHAR, since DATE", writeViews},
 }
 
 var exemplars = Made{Exemplars, "__name__ VARCHAR, time TIMESTAMPTZ, value DOUBLE, labels MAP(VARCHAR, VARCHAR), exemplar_labels MAP(VARCHAR, VARCHAR)", writeExemplars}
 
 // filterable lists the generated tables that honour a filter. All others are denied to a statement that has one.
-var filterable = []string{Exemplars, "metrics", "labels", "columns"}
+var filterable = []string{Exemplars, "metrics", "labels", "columns", "views"}
 
 // Filterable reports whether a statement that is restricted by label may read t.
 func (t *Made) Filterable() bool { return slices.Contains(filterable, t.Name) }
 
 // IsMade reports whether ref means a table that is not read from files. That is so for
-// all of the schema system, whether it has the table or not.
-func IsMade(ref syntax.Table) bool {
+// all of the schema system, whether it has the table or not, and for the tenant's views.
+func (ts *Schema) IsMade(ref syntax.Table) bool {
+	_, isView := ts.Views.Find(ref)
 	_, made, err := FindMade(ref)
-	return made || err != nil
+	return isView || made || err != nil
 }
 
 // FindMade finds the table that ref means, if it is one that is made. The error is

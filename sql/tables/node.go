@@ -27,6 +27,8 @@ type Options struct {
 	Running *queries.Tracker
 	// Usage provides the rows of system.usage. If it is nil, there are none.
 	Usage func(ctx context.Context, from, to int64, fn func(*usage.Day) error) error
+	// Views returns a tenant's views. If it is nil, there are none.
+	Views func(series.Tenant) PromQLViews
 }
 
 // Node has the state that outlives a statement. It is safe for concurrent use.
@@ -41,6 +43,8 @@ func NewNode(o Options) *Node { return &Node{opts: o} }
 
 // Schema is the tables of one tenant, as one statement sees them.
 type Schema struct {
+	Views PromQLViews
+
 	node   *Node
 	store  tableStore
 	tenant series.Tenant
@@ -48,7 +52,11 @@ type Schema struct {
 
 // Schema returns the tables for an admitted statement. Its label restrictions come from ctx.
 func (n *Node) Schema(ctx context.Context, tenant series.Tenant) *Schema {
-	return &Schema{node: n, store: n.storeFor(ctx), tenant: tenant}
+	ts := &Schema{node: n, store: n.storeFor(ctx), tenant: tenant}
+	if n.opts.Views != nil {
+		ts.Views = n.opts.Views(tenant)
+	}
+	return ts
 }
 
 // Ended records a statement that ended with err for system.queries.

@@ -189,7 +189,7 @@ func (ts *Schema) Stubs(read, made []string) ([]string, error) {
 	return statements, nil
 }
 
-// listed yields the tables that are read from files, by name: samples, the metrics, and the downsampled data that may
+// listed yields tables by name: samples, the views, the metrics that they do not hide, and the downsampled data that may
 // have rows according to the catalog. It skips the names whose key is in taken, and adds the keys of those it yields.
 func (ts *Schema) listed(tables []manifest.Table, taken map[string]bool, key func(name string) string) iter.Seq2[string, plan.Table] {
 	take := func(name string) bool {
@@ -201,8 +201,15 @@ func (ts *Schema) listed(tables []manifest.Table, taken map[string]bool, key fun
 		if take(Samples) && !yield(Samples, plan.SamplesTable(tables)) {
 			return
 		}
+		for _, v := range ts.Views.sorted() {
+			if take(v.Name) && !yield(v.Name, v.Table()) {
+				return
+			}
+		}
 		for _, t := range tables {
-			if name := plan.Visible(t.Metric); take(name) && !yield(name, plan.MetricTable(t)) {
+			name := plan.Visible(t.Metric)
+			_, hidden := ts.Views.Find(syntax.Table{Name: name})
+			if !hidden && take(name) && !yield(name, plan.MetricTable(t)) {
 				return
 			}
 		}
