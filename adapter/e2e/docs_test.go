@@ -172,6 +172,7 @@ func (h *handbook) runBlock(t *testing.T, b codeBlock, used []bool, later *[]cod
 	case "sh guide": // TestOperatorGuides runs these.
 	case "sh histograms", "sql histograms": // The tests in histogramguides_test.go run these.
 	case "sql iceberg", "sql iceberg-duckdb": // TestInteropIceberg runs these.
+	case "sh views", "sql views": // TestViewsGuide runs these.
 	case "sql postgres_fdw": // TestPostgresFDW runs these.
 	case "sh":
 		for i, e := range exceptions {

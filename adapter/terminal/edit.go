@@ -244,7 +244,7 @@ var keywords = strings.Fields(`SELECT FROM WHERE GROUP BY ORDER LIMIT AND OR NOT
 HAVING JOIN LEFT USING UNION ALL WITH CASE WHEN THEN ELSE END BETWEEN LIKE IN IS OVER PARTITION
 EXPLAIN ANALYZE DESCRIBE SUMMARIZE SHOW TABLES INTERVAL time_bucket date_trunc now count sum avg min max
 last first arg_max quantile_cont time value samples exemplars
-system.metrics system.labels system.files system.partitions system.queries`)
+system.metrics system.labels system.files system.partitions system.queries system.views`)
 
 // completer completes the word before the cursor.
 type completer struct {

@@ -118,6 +118,9 @@ func parseCommand(text string) (*command, error) {
 	case "prepare", "execute", "listen", "notify", "call", "do":
 		return nil, errorf(notSupported, "%s is not supported", strings.ToUpper(verb))
 	case "insert", "update", "delete", "merge", "truncate", "create", "alter", "drop", "grant", "revoke", "comment", "vacuum":
+		if syntax.CreatesView(text) {
+			return nil, errorf(readOnly, syntax.NoCreateView)
+		}
 		return nil, errorf(readOnly, "cannot execute %s: this connection is read-only", strings.ToUpper(verb))
 	}
 	return nil, nil

@@ -765,6 +765,9 @@ func Split(text string) (Command, error) {
 	if next >= len(w.Tokens) {
 		return Command{}, ErrorAt(len(text), "the statement is empty")
 	}
+	if CreatesView(text) {
+		return Command{}, ErrorAt(-1, NoCreateView)
+	}
 	if w.Tokens[next].Kind == Word && w.Name(next) == "delete" {
 		if next, err = c.deletes(w, next+1); err != nil {
 			return Command{}, err

@@ -102,7 +102,7 @@ visit('a running statement is listed and cancelled', `sql?q=${encode('SELECT sum
   const running = page.getByRole('region', { name: 'Running queries' });
   await running.getByRole('progressbar', { name: 'Progress' }).waitFor();
   await accessible(page);
-  await running.getByRole('button', { name: 'Cancel' }).click();
+  await running.getByRole('listitem').filter({ hasText: 'sensor_celsius' }).getByRole('button', { name: 'Cancel' }).click();
   await page.getByRole('alert').waitFor();
   await running.waitFor({ state: 'detached' });
 }, { allowed: ['499'] });

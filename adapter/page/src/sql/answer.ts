@@ -66,6 +66,8 @@ export const resultOf = queryReader(sqlPath, ({ prefix, query, zone }: { prefix:
 export const columnsOf = reader('columns', async (table: string, via): Promise<SQLColumn[]> =>
   (await ask(`DESCRIBE ${tableName(table)}`, 'UTC', via)).rows.map(([name, type]) => ({ name: text(name!), type: text(type!) })));
 
+export const viewNames = reader('views', async (_: void, via) => (await ask('SELECT name FROM system.views', 'UTC', via)).rows.map(([name]) => text(name!)));
+
 /** deletionOf returns what a DELETE selects, which the server reports instead of executing it. */
 export const deletionOf = (error?: Error) => (error instanceof ApiError ? (error.body.delete as Selection | undefined) : undefined);
 

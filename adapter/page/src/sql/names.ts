@@ -1,6 +1,10 @@
 /** The built-in tables that are also available when access is restricted by label. */
-export const filterableTables = ['samples', 'exemplars', 'system.metrics', 'system.labels', 'system.columns'];
+const filterableTables = ['samples', 'exemplars', 'system.metrics', 'system.labels', 'system.columns', 'system.views'];
 export const ownTables = [...filterableTables, 'system.files', 'system.partitions', 'system.queries', 'system.usage'];
+
+/** tableNames lists the built-in tables, the views, and the metrics that no view hides. */
+export const tableNames = (restricted: boolean, views: string[] = [], metrics: string[] = []) =>
+  [...(restricted ? filterableTables : ownTables), ...views, ...metrics.filter((name) => !views.includes(name.toLowerCase()))];
 
 /** The words that DuckDB does not accept as the name of a table or column. */
 const reserved = new Set(`all analyse analyze and anti any array as asc asof asymmetric at authorization binary both by case cast check collate collation

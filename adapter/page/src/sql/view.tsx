@@ -11,9 +11,9 @@ import { Choice } from '../parts/choice';
 import { RunningQueries } from '../parts/running';
 import { Answered, Empty, Failure, Notes } from '../parts/state';
 import { useSettings } from '../settings';
-import { type Run, type SQLAnswer, deletionOf, resultOf, selectionOf } from './answer';
+import { type Run, type SQLAnswer, deletionOf, resultOf, selectionOf, viewNames } from './answer';
 import { Downloads, stopDownload } from './download';
-import { filterableTables, ownTables } from './names';
+import { tableNames } from './names';
 import { SQLPlan, isPlan } from './plan';
 import { SQLPlot } from './plot';
 import { placeOf } from './position';
@@ -44,7 +44,8 @@ export default function SQLView({ params }: { params: URLSearchParams }) {
   const editor = useRef<EditorHandle>(null);
   const [lastRun, setLastRun] = useState<Run>();
   const [metrics, labels] = [useRead(metricNames()), useRead(labelNames())];
-  const tables = useMemo(() => [...(restricted ? filterableTables : ownTables), ...(metrics.data ?? [])], [metrics.data, restricted]);
+  const views = useRead(viewNames(), { enabled: metrics.data !== undefined }); // Sent at once, it would show up among the running queries.
+  const tables = useMemo(() => tableNames(restricted, views.data, metrics.data), [restricted, views.data, metrics.data]);
   const columns = useMemo(() => ['time', 'value', ...(labels.data ?? [])], [labels.data]);
   const prefix = tab === 'plan' && !/^\s*explain/i.test(statement) ? 'EXPLAIN ' : '';
   const asked = useRead(resultOf({ prefix, query: statement, zone }), { enabled: statement !== '' });
