@@ -20,7 +20,7 @@
 //
 // # The life of a query
 //
-//	take a child ── parse, validate ── bounds of time ── promql() and generated tables
+//	take a child ── parse, validate ── bounds of time ── promql(), PromQL views (views.go) and generated tables
 //	  ── the columns of its tables ── their rows in memory and their files (scan.Statement.Look)
 //	  ── deliver the rows, make the views (scan.Table.Show) ── run ── stream
 //	  ── give the child back
