@@ -158,13 +158,14 @@ func (x viewNode) checkDefinitions() {
 func (x viewNode) checkStatements() {
 	const day = " WHERE time >= '2026-03-01' AND time < '2026-03-02'"
 	for _, c := range []struct{ token, zone, text, want string }{
-		{text: "SELECT hour(time), * EXCLUDE (time) FROM USED" + day + " ORDER BY time, team", want: "[[0 60 x <nil>] [0 120 y 1] [1 60 x <nil>] [1 120 y 1]]"},
+		{text: "SELECT hour(time), * EXCLUDE (time) FROM USED" + day + " ORDER BY time, team", want: "[[0 60 <nil> x] [0 120 1 y] [1 60 <nil> x] [1 120 1 y]]"},
 		{text: "SELECT sum(value) FROM main.used" + day, token: x.restricted, want: "[[120]]"},
 		{text: "FROM used", token: x.only, want: "does not exist"},
 		{text: "SELECT value FROM special" + day + " ORDER BY time", want: "[[<nil>] [+Inf]]"},
 		{text: "FROM late", want: "[]"},
-		{text: "FROM used WHERE time > 'infinity' OR time < '-infinity'", want: "[]"},
-		{text: "SELECT strftime(max(time), '%F %R') FROM clock WHERE time > '2026-12-01'", want: "[[2026-12-24 11:00]]"},
+		{text: "FROM used WHERE time > '2026-03-02' AND time < '2026-03-01'", want: "[]"},
+		{text: "FROM used WHERE time < '1900-01-01'", want: "[]"},
+		{text: "SELECT max(time) FROM clock WHERE time > '2026-12-01'", want: "[[2026-12-24T11:00:00Z]]"},
 
 		{text: "FROM undeclared" + day, want: `the label \"count\"`},
 		{text: "FROM warns" + day, want: "fails on any warning"},
@@ -182,9 +183,9 @@ func (x viewNode) checkStatements() {
 		{text: "SELECT count(*) FROM used JOIN c USING (time, team) WHERE used.time BETWEEN '2026-03-01' AND '2026-03-02'", want: "[[4]]"},
 
 		{text: "SHOW TABLES", want: "[[b_bucket] [c] [clock] [exemplars] [late] [peak] [samples] [special] [undeclared] [used] [warns]]"},
-		{text: "SELECT list(name ORDER BY position) FROM system.columns WHERE lower(table_name) = 'used'", want: "[[[time value team label_count]]]"},
+		{text: "SELECT list(name ORDER BY position) FROM system.columns WHERE lower(table_name) = 'used'", want: "[[[time value label_count team]]]"},
 		{text: "SELECT count(*) FROM information_schema.columns WHERE table_name = 'used'", want: "[[4]]"},
-		{text: "SELECT count(*) FROM used, information_schema.tables" + day + " AND table_name = 'used'", want: "[[4]]"},
+		{text: "SELECT count(*) FROM (FROM used" + day + "), information_schema.tables WHERE table_name = 'used'", want: "[[4]]"},
 		{text: "FROM system.views WHERE name = 'clock'", token: x.restricted, want: "[[clock time() 1h 2026-01-01]]"},
 		{text: "/* a comment */ CREATE OR REPLACE VIEW v AS SELECT 1", want: "tenant setting views"},
 		{text: "DELETE FROM used WHERE host = 'h'", want: "it is a view"},

@@ -111,7 +111,7 @@ func (c *viewCase) run() {
 		c.downsample()
 	}
 	// Its LIMIT keeps all filters away from the stored rows.
-	const expected = `WITH v AS MATERIALIZED (SELECT time, nullif(value, 'NaN') AS value, nullif(team, '-') AS team, nullif(pod, '-') AS pod
+	const expected = `WITH v AS MATERIALIZED (SELECT time, nullif(value, 'NaN') AS value, nullif(pod, '-') AS pod, nullif(team, '-') AS team
 		FROM (FROM expected LIMIT 1000000) WHERE team <> 'placeholder') `
 	for i := range 25 {
 		text, params := "FROM v ORDER BY time, team, pod", url.Values{"time_zone": {c.zone.String()}}

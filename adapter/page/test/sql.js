@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
-import { accessible, base, complete, visit, write } from './browser.js';
-import { api } from './network.js';
+import { accessible, complete, visit, write } from './browser.js';
 
 const encode = encodeURIComponent;
 
@@ -94,22 +93,6 @@ visit('tables are found and shown with their columns', 'sql', async (page) => {
   await page.waitForURL((url) => !url.search.includes('WHERE'));
   await page.getByText(/^100 rows/).waitFor();
 }, { allowed: ['422'] });
-
-visit('a view is listed and previewed', 'sql', async (page) => {
-  const setViews = (views) => api(`${base}api/v1/admin/tenants/default`, { method: 'PATCH', body: { settings: { views } } });
-  await setViews({ hourly_clock: { expr: 'time()', step: '1h', since: '2020-01-01' } });
-  try {
-    const listed = async () => (await (await fetch(`${base}api/v1/sql?query=${encode('FROM system.views')}`)).text()).includes('hourly_clock');
-    while (!(await listed())) await page.waitForTimeout(100);
-    await page.reload();
-    await page.getByLabel('Search tables').fill('hourly_c');
-    await page.getByRole('button', { name: 'hourly_clock', exact: true }).click();
-    await page.getByRole('button', { name: 'Preview rows' }).click();
-    await page.getByText(/^100 rows/).waitFor();
-  } finally {
-    await setViews(null);
-  }
-});
 
 visit('more rows than a browser shows are cut, and said', `sql?q=${encode('SELECT * FROM samples')}`, async (page) => {
   await page.getByText('First 10,000 rows (download for the full result)').waitFor();

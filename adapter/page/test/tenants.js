@@ -118,6 +118,16 @@ visit('nothing of a tenant remains after signing in as another', 'query', async 
   assert.doesNotMatch(await page.locator('.cm-tooltip-autocomplete').innerText(), /crimson/);
 }, { node: byToken, allowed: ['401'] });
 
+visit('a view is listed and previewed', 'sql', async (page) => {
+  const { token } = await newTenant('reports', { views: { hourly_clock: { expr: 'time()', step: '1h', since: '2020-01-01' } } });
+  const status = async () => (await fetch(`${byToken}api/v1/sql?query=DESCRIBE+hourly_clock`, { headers: { Authorization: `Bearer ${token}` } })).status;
+  while ((await status()) !== 200) await page.waitForTimeout(200); // Settings are applied in the background.
+  await signIn(page, token, 'reports');
+  await page.getByRole('button', { name: 'hourly_clock', exact: true }).click();
+  await page.getByRole('button', { name: 'Preview rows' }).click();
+  await page.getByText(/^100 rows/).waitFor();
+}, { node: byToken, allowed: ['401'] });
+
 visit('Explore and cardinality work under series_per_query', 'explore?metric=limited_small', async (page) => {
   const { token } = await newTenant('limited', { limits: { series_per_query: 3, active_series_per_team: { label: 'n', default: 4 } } });
   const status = async () => (await fetch(`${byToken}api/v1/status/tsdb`, { headers: { Authorization: `Bearer ${token}` } })).status;
