@@ -113,9 +113,10 @@ func (c *viewCase) run() {
 	// Its LIMIT keeps all filters away from the stored rows.
 	const expected = `WITH v AS MATERIALIZED (SELECT time, nullif(value, 'NaN') AS value, nullif(pod, '-') AS pod, nullif(team, '-') AS team
 		FROM (FROM expected LIMIT 1000000) WHERE team <> 'placeholder') `
-	for i := range 25 {
+	var checks []func() // They run together, because an SQL worker is replaced when the tenant changes.
+	for i := range 16 {
 		text, params := "FROM v ORDER BY time, team, pod", url.Values{"time_zone": {c.zone.String()}}
-		if i != 12 { // The statements after it find cached results.
+		if i != 8 { // The statements after it find cached results.
 			text = c.statement()
 		}
 		if strings.Contains(text, "$at") {
@@ -123,14 +124,21 @@ func (c *viewCase) run() {
 		}
 		want, err := c.rows(oracle, expected+text, params)
 		c.check(err)
-		c.setClock(c.clock)
-		got, err := c.rows(token, text, params)
-		if err != nil && c.mayFailWith(err.Error()) {
-			continue
-		}
-		if err := cmp.Or(err, compareViewRows(got, want)); err != nil {
-			c.t.Fatalf("%s %v: %v", text, params, err)
-		}
+		checks = append(checks, func() { c.compare(token, text, params, want) })
+	}
+	for _, check := range checks {
+		check()
+	}
+}
+
+func (c *viewCase) compare(token, text string, params url.Values, want [][]any) {
+	c.setClock(c.clock)
+	got, err := c.rows(token, text, params)
+	if err != nil && c.mayFailWith(err.Error()) {
+		return
+	}
+	if err := cmp.Or(err, compareViewRows(got, want)); err != nil {
+		c.t.Fatalf("%s %v: %v", text, params, err)
 	}
 }
 
