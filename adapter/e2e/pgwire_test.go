@@ -513,6 +513,11 @@ func TestPgwireTenants(t *testing.T) {
 	a, b := connectPgx(t, n.dsn("a", n.tokens["a"])), connectPgx(t, n.dsn("b", n.tokens["b"]))
 	wantRows(t, a, "only_a", "SELECT __name__ FROM samples")
 	wantRows(t, b, "exemplars;only_b;samples", "SHOW TABLES")
+	wantRows(t, b, "1", `SELECT count(*) FROM "b"."public"."only_b"`)
+	wantRows(t, b, "time;value", `SELECT column_name FROM "b".INFORMATION_SCHEMA.columns WHERE table_name = $1`, "only_b")
+	if _, err := pgRows(t.Context(), b, "FROM a.public.only_a"); err == nil || !strings.Contains(err.Error(), "database a does not exist") {
+		t.Errorf("another tenant as the qualifier: %v", err)
+	}
 	wantRows(t, b, "0", "SELECT count(*) FROM system.queries WHERE sql LIKE 'SELECT __name%'")
 	_, err := pgRows(t.Context(), b, "FROM only_a")
 	wantState(t, err, "42P01")
@@ -538,6 +543,32 @@ func TestPgwireTenants(t *testing.T) {
 		t.Errorf("the deleted tenant's connection is still open: %v", err)
 	}
 	wantRows(t, a, "1", "SELECT count(*) FROM only_a")
+}
+
+func TestPgwireStopsOwnStatements(t *testing.T) {
+	tier.In(t, tier.Normal)
+	t.Parallel()
+	n := newTokenNode(t, "")
+	otherToken, _ := n.newToken("a", `"read"`)
+	own, busy := connectPgx(t, n.dsn("a", n.tokens["a"])), connectPgx(t, n.dsn("a", n.tokens["a"]))
+	cancel := fmt.Sprintf("SELECT pg_cancel_backend(%d)", busy.PgConn().PID())
+	superset := fmt.Sprintf("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid='%d'", busy.PgConn().PID())
+
+	done := inBackground(t, busy, slowQuery)
+	awaitSlowQuery(t, n.as("a"), true)
+	for _, dsn := range []string{n.dsn("a", otherToken), n.dsn("b", n.tokens["b"])} {
+		wantRows(t, connectPgx(t, dsn), "false", superset)
+	}
+	wantRows(t, own, "true", cancel)
+	wantState(t, <-done, "57014")
+	wantRows(t, busy, "1", "SELECT 1")
+
+	awaitSlowQuery(t, n.as("a"), false)
+	done = inBackground(t, busy, slowQuery)
+	awaitSlowQuery(t, n.as("a"), true)
+	wantRows(t, own, "true", superset)
+	wantState(t, <-done, "57P01")
+	awaitSlowQuery(t, n.as("a"), false)
 }
 
 // protectedNode starts a node in header mode with TLS and the user reader, whose password is secret.

@@ -20,7 +20,7 @@ import (
 // flushBytes is how much output is buffered.
 const flushBytes = 64 << 10
 
-// conn is one client. Other goroutines use only raw, id, key, tenant and interrupt.
+// conn is one client. Other goroutines use only raw, close, client, id, key, tenant and interrupt.
 type conn struct {
 	server *Server
 	socket net.Conn

@@ -66,8 +66,9 @@ func errorf(code, format string, args ...any) error {
 }
 
 var (
-	errShutdown  = errorf(adminShutdown, "terminating the connection because the node is stopping")
-	errCancelled = errorf(queryCancelled, "canceling statement due to user request")
+	errShutdown   = errorf(adminShutdown, "terminating the connection because the node is stopping")
+	errCancelled  = errorf(queryCancelled, "canceling statement due to user request")
+	errTerminated = errorf(adminShutdown, "terminating the connection because of pg_terminate_backend")
 	// Drivers prepare a statement again if the error names this routine.
 	errStalePlan = &pgError{code: notSupported, message: "cached plan must not change result type", routine: "RevalidateCachedQuery"}
 	errAborted   = errorf(failedTransaction, "current transaction is aborted, commands ignored until end of transaction block")

@@ -230,7 +230,7 @@ func (c *conn) admitPortal(name string, p *portal) error {
 // request makes the engine's request for a statement. examples says that it is only described.
 func (c *conn) request(s *statement, values []any, examples bool) (sql.Request, error) {
 	settings := c.settings.engine()
-	text, err := pgcatalog.Rewrite(renameSchema(s.castParams()), func() pgcatalog.Session {
+	text, err := pgcatalog.Rewrite(engineNames(s.castParams(), c.database()), func() pgcatalog.Session {
 		session := c.session()
 		session.PostgreSQL, session.KeepNumeric, session.NumericParams = settings.PostgreSQL, s.keepNumeric, s.numericParams()
 		if !examples {
@@ -244,8 +244,10 @@ func (c *conn) request(s *statement, values []any, examples bool) (sql.Request, 
 	}, err
 }
 
+func (c *conn) database() string { return cmp.Or(c.client.Tenant, string(c.tenant)) }
+
 func (c *conn) session() pgcatalog.Session {
-	s := pgcatalog.Session{Database: cmp.Or(c.client.Tenant, string(c.tenant)), User: c.client.User, ProcessID: c.id, Settings: map[string]string{}}
+	s := pgcatalog.Session{Database: c.database(), User: c.client.User, ProcessID: c.id, Settings: map[string]string{}}
 	s.FDW = c.settings.servesFDW()
 	for key, known := range knownSettings {
 		s.Settings[known.name] = c.settings.get(key)
@@ -254,12 +256,12 @@ func (c *conn) session() pgcatalog.Session {
 }
 
 // failure converts an error of the engine. ctx is the statement's context, and text is what the engine was given.
-func (s *statement) failure(ctx context.Context, err error, text string) error {
+func (c *conn) failure(ctx context.Context, s *statement, err error, text string) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 	e := *classify(err)
-	if at := originalPosition(renameSchema(s.text), text, sql.Explain(err).Position); at >= 0 && s.offset >= 0 {
+	if at := originalPosition(engineNames(s.text, c.database()), text, sql.Explain(err).Position); at >= 0 && s.offset >= 0 {
 		e.position = s.offset + utf8.RuneCountInString(s.text[:at]) + 1
 	}
 	return &e
@@ -300,7 +302,7 @@ func (c *conn) describeStatement(s *statement) (*sql.Description, error) {
 	defer grant.End()
 	d, err := grant.Engine.Describe(grant.Context, grant.Tenant, r)
 	if err != nil {
-		return nil, s.failure(grant.Context, err, r.SQL)
+		return nil, c.failure(grant.Context, s, err, r.SQL)
 	}
 	return d, nil
 }
@@ -335,7 +337,7 @@ func (c *conn) open(p *portal, describes bool) (err error) {
 	if err != nil {
 		defer cancel(nil)
 		defer grant.End()
-		return p.failure(grant.Context, err, request.SQL)
+		return c.failure(grant.Context, p.statement, err, request.SQL)
 	}
 	r := &result{
 		grant: grant, cancel: cancel, answer: answer, formats: p.formats, zone: c.settings.zone(), types: pgtype.NewMap(),

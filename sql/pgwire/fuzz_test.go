@@ -127,7 +127,7 @@ func FuzzStatement(f *testing.F) {
 			if s.text == "" || !strings.Contains(text, s.text) {
 				t.Fatalf("%q is not a statement of %q", s.text, text)
 			}
-			if renamed := renameSchema(s.text); len(renamed) != len(s.text) {
+			if renamed := engineNames(s.text, "default"); len(renamed) != len(s.text) {
 				t.Fatalf("%q moved to %q", s.text, renamed)
 			}
 			_, _ = new(conn).newStatement(s, nil)

@@ -14,6 +14,7 @@
 //	copy.go      COPY TO STDOUT
 //	text.go      splitting query strings
 //	session.go   session statements
+//	stop.go      pg_cancel_backend and pg_terminate_backend
 //	settings.go  run-time parameters
 //	params.go    parameter values
 //	rows.go      column types and values
@@ -182,10 +183,7 @@ func (s *Server) cancel(r *pgproto3.CancelRequest) {
 	s.mu.Lock()
 	c := s.sessions[r.ProcessID]
 	s.mu.Unlock()
-	if c == nil || subtle.ConstantTimeCompare(c.key[:], r.SecretKey) != 1 {
-		return
-	}
-	if interrupt := c.interrupt.Load(); interrupt != nil {
-		(*interrupt)(errCancelled)
+	if c != nil && subtle.ConstantTimeCompare(c.key[:], r.SecretKey) == 1 {
+		c.cancelStatement()
 	}
 }

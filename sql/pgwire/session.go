@@ -40,6 +40,8 @@ func (c *conn) commandColumns(m *command) ([]column, error) {
 
 func (m *command) columns() []column {
 	switch {
+	case m.tag == stopTag:
+		return []column{{name: m.name, oid: pgtype.BoolOID}}
 	case m.tag != "SHOW":
 		return nil
 	case m.name == "all":
@@ -76,6 +78,8 @@ func parseCommand(text string) (*command, error) {
 	}
 	verb, rest := w[0], strings.Join(w[1:], " ")
 	switch verb {
+	case "select":
+		return parseStop(text), nil
 	case "begin":
 		return &command{tag: "BEGIN", value: rest}, nil
 	case "start":
@@ -190,6 +194,8 @@ func (c *conn) runCommand(p *portal, limit int64) error {
 		}
 	case "SHOW":
 		c.show(m.name)
+	case stopTag:
+		c.stop(p)
 	case "DEALLOCATE":
 		if _, err := c.statement(m.name); err != nil {
 			return err

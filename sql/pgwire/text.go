@@ -44,15 +44,29 @@ func split(text string) iter.Seq[source] {
 	}
 }
 
-// renameSchema replaces the schema public with the engine's name for it, without moving the rest of the text.
-func renameSchema(text string) string {
-	out := []byte(text)
-	var t syntax.Token
-	for next := range syntax.Scan(text) {
-		if word := text[t.Start:t.End]; text[next.Start] == '.' && (syntax.Fold(word) == "public" || word == `"public"`) {
-			copy(out[t.Start:], strings.Repeat(" ", len(word)-len("main"))+"main")
+// schemas can follow the name of the database.
+var schemas = []string{"public", "pg_catalog", "information_schema", "main", "metric", "system"}
+
+// engineNames removes the connection's database from qualified names, and replaces the schema public with the engine's name for
+// it. The rest of the text does not move.
+func engineNames(text, database string) string {
+	out, tokens := []byte(text), syntax.Tokens(text)
+	qualifier := func(i int) string { // The name at i, if a dot follows it.
+		if i+1 >= len(tokens) || text[tokens[i+1].Start] != '.' {
+			return ""
 		}
-		t = next
+		return text[tokens[i].Start:tokens[i].End]
+	}
+	spells := func(i int, name string) bool {
+		return syntax.Fold(qualifier(i)) == name && tokens[i].Kind == syntax.Word || qualifier(i) == syntax.QuoteName(name)
+	}
+	for i, t := range tokens {
+		switch {
+		case spells(i, database) && slices.ContainsFunc(schemas, func(schema string) bool { return spells(i+2, schema) }):
+			copy(out[t.Start:], strings.Repeat(" ", tokens[i+1].End-t.Start))
+		case spells(i, "public"):
+			copy(out[t.Start:], strings.Repeat(" ", t.End-t.Start-len("main"))+"main")
+		}
 	}
 	return string(out)
 }
