@@ -127,6 +127,7 @@ func Prepare() []string {
 	return []string{
 		"CREATE SCHEMA " + tables.Metric,
 		"CREATE SCHEMA memory." + tables.System,
+		"CREATE SCHEMA " + syntax.Listings,
 		"SELECT system.main.json_serialize_sql('SELECT 1'::VARCHAR, skip_null := true, skip_empty := true, skip_default := true)::VARCHAR",
 		"SELECT system.main.json_deserialize_sql(system.main.json_serialize_sql('SELECT now() - INTERVAL 1 DAY'))",
 		"SELECT TRY_CAST(now() - INTERVAL 1 DAY AS TIMESTAMPTZ), TRY_CAST('2026-01-02 03:04:05' AS TIMESTAMPTZ)",

@@ -22,7 +22,7 @@ func (q *query) makeTable(ref syntax.Table) error {
 	if q.filter.Restricts() && !t.Filterable() {
 		return errTenantWide(tables.System + "." + t.Name)
 	}
-	if t.Name == tables.Exemplars && q.statement.Describe {
+	if q.statement.Describe {
 		ref.Filter.MinT, ref.Filter.MaxT = math.MaxInt64, math.MinInt64 // Only the columns are needed.
 	} else if t.Name == tables.Exemplars {
 		if err := q.checkRange(ref); err != nil {
@@ -31,29 +31,11 @@ func (q *query) makeTable(ref syntax.Table) error {
 	}
 	name := fmt.Sprintf("__made_%d", len(q.made))
 	q.made = append(q.made, t.Name)
-	if err := q.session.Load(q.ctx, name, func(w io.Writer) error { return q.schema.Write(q.ctx, w, t, ref.Filter) }); err != nil {
+	if err := q.session.Load(q.ctx, name, func(w io.Writer) error { return q.schema.Write(q.ctx, w, t, ref) }); err != nil {
 		return fmt.Errorf("create table %s: %w", t.Name, err)
 	}
-	if err := q.session.Exec(q.ctx, "CREATE VIEW "+t.View()+" AS SELECT * FROM "+name); err != nil {
+	if err := q.session.Exec(q.ctx, t.CreateView(name)); err != nil {
 		return fmt.Errorf("create view for table %s: %w", t.Name, err)
-	}
-	return nil
-}
-
-// stubs make every table visible that the statement does not read.
-func (q *query) stubs() error {
-	var read []string
-	for _, ref := range q.statement.Tables {
-		if ref.Schema == "" {
-			read = append(read, syntax.Fold(ref.Name))
-		}
-	}
-	statements, err := q.schema.Stubs(read, q.made)
-	if err != nil {
-		return err
-	}
-	if err := q.session.Exec(q.ctx, statements...); err != nil {
-		return fmt.Errorf("list tables: %w", err)
 	}
 	return nil
 }

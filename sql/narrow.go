@@ -23,7 +23,7 @@ import (
 // narrow replaces q.relations with tables that may have fewer rows. It is for a statement that cannot stop early.
 func (q *query) narrow() error {
 	st := q.statement
-	if q.request.Whole || st.Describe || st.NeedsAll || st.CanStopEarly() {
+	if q.request.Whole || st.Describe || st.CanStopEarly() {
 		return nil
 	}
 	known, err := q.applyExtents()

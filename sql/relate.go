@@ -20,9 +20,6 @@ import (
 
 // relate finds the statement's tables, and their rows in memory and in files.
 func (q *query) relate() error {
-	if q.filter.Restricts() && q.statement.Definitions && len(q.samplesRefs()) > 0 {
-		return errTenantWide("information_schema.views, in a statement that reads samples,")
-	}
 	for _, ref := range q.statement.Tables {
 		if err := q.makeTable(ref); err != nil {
 			return err
@@ -38,9 +35,6 @@ func (q *query) relate() error {
 				return err
 			}
 		}
-	}
-	if q.statement.NeedsAll {
-		return q.stubs()
 	}
 	return nil
 }
@@ -93,7 +87,7 @@ func (q *query) look() error {
 
 // needs returns what the statement needs of all of its tables.
 func (q *query) needs() scan.Needs {
-	needs := scan.Needs{NoRows: q.statement.Describe, AllColumns: q.statement.NeedsAll, Estimates: q.statement.Joins()}
+	needs := scan.Needs{NoRows: q.statement.Describe, Estimates: q.statement.Joins()}
 	if top := q.statement.Top; top != nil && top.Nearest && len(q.samplesRefs()) == 1 && !q.request.Whole {
 		needs.Nearest = top
 	}

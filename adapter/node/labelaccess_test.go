@@ -612,6 +612,8 @@ func (x teams) statements() {
 	tokens = tokens[:1] // The rest uses the same lookups as the PromQL routes.
 	for _, text := range []string{
 		"SHOW ALL TABLES", "DESCRIBE samples", "FROM information_schema.columns ORDER BY ALL", "FROM exemplars", "FROM system.metrics", "FROM system.labels",
+		"SHOW TABLES", "FROM information_schema.tables", "FROM information_schema.views, m",
+		"FROM information_schema.columns WHERE table_name IN ('m', 'm@1h', 'secret_metric', 'secret_metric@1h')",
 		"FROM system.columns", "SELECT value, labels FROM promql('m', now(), now(), '1m') ORDER BY ALL",
 	} {
 		compare(text, "", "200")
@@ -619,7 +621,7 @@ func (x teams) statements() {
 	for _, text := range []string{"FROM secret_metric", "FROM SECRET_METRIC", `FROM "secret_metric@1h"`, "SELECT secret_labe FROM m", "DELETE FROM secret_metric WHERE true"} {
 		compare(text, "", "400")
 	}
-	for _, text := range []string{"FROM system.files", "FROM system.partitions", "FROM system.usage", "FROM system.queries", "EXPLAIN SELECT * FROM m", "FROM information_schema.views, m"} {
+	for _, text := range []string{"FROM system.files", "FROM system.partitions", "FROM system.usage", "FROM system.queries", "EXPLAIN SELECT * FROM m"} {
 		x.status(text, x.call(tokens[0], sqlRequest(text), ""), "403")
 	}
 	// A label that only old series have is a column too.

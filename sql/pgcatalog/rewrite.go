@@ -5,7 +5,7 @@
 // emulates the catalog.
 //
 // A query on the catalog becomes an ordinary one: the tables of pg_catalog and information_schema become common
-// table expressions over system.columns, and PostgreSQL's functions, casts and operators become DuckDB's. The engine then
+// table expressions over the engine's own lists, and PostgreSQL's functions, casts and operators become DuckDB's. The engine then
 // checks and runs the result like any other statement, so nothing here is trusted.
 //
 // The translation works on tokens and covers what real clients send, not all of PostgreSQL's grammar.

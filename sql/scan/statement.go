@@ -38,9 +38,8 @@ type Env struct {
 
 // Needs is what a statement needs of its tables, in addition to what each Ref says.
 type Needs struct {
-	NoRows     bool // Only the columns.
-	AllColumns bool // Also those that it does not refer to, because it lists them.
-	Estimates  bool // The number of rows in each scan, because it joins them.
+	NoRows    bool // Only the columns.
+	Estimates bool // The number of rows in each scan, because it joins them.
 	// Nearest, if not nil, says that only the newest or oldest samples of each series can be in the result.
 	Nearest *syntax.Top
 }

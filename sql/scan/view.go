@@ -196,7 +196,7 @@ func (st *Statement) execView(r *Table, v plan.View) error {
 
 // unusedLabels returns the labels that the statement does not refer to. Views and loaded tables have no columns for them.
 func (st *Statement) unusedLabels(r *Table) map[string]bool {
-	if r.ref.Columns == nil || st.needs.AllColumns {
+	if r.ref.Columns == nil {
 		return nil
 	}
 	unused := map[string]bool{}

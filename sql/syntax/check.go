@@ -273,6 +273,8 @@ type checker struct {
 	selects, subqueries, windows int
 	ctes, setops, aggregates     int
 	spreads, stars, shows        int
+	showsTables                  int
+	readsInformation             bool
 
 	samples int
 

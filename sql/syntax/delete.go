@@ -52,7 +52,7 @@ func (c *checker) deleteForm(n Node, end int) error {
 	if len(items) != 1 || items[0].Str("class") != "STAR" || len(items[0]) != 2 || grouped(n) {
 		return ErrorAt(-1, form)
 	}
-	if c.subqueries > 0 || c.ctes > 0 || c.selects != 1 || c.shows > 0 || len(c.uses) != 1 || !c.uses[0].alone() ||
+	if c.subqueries > 0 || c.ctes > 0 || c.selects != 1 || c.shows > 0 || c.readsInformation || len(c.uses) != 1 || !c.uses[0].alone() ||
 		c.uses[0].ref["column_name_alias"] != nil || c.uses[0].ref["sample"] != nil {
 		return ErrorAt(-1, form+"; joins, subqueries and other tables are not supported")
 	}

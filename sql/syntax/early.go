@@ -25,7 +25,7 @@ func (c *checker) onlyTable(n Node) (*use, string) {
 		return nil, "it uses sampling"
 	case len(c.uses) != 1 || !c.uses[0].alone():
 		return nil, "it does not read exactly one table"
-	case c.uses[0].key.schema == "system":
+	case c.uses[0].key.schema == "system", c.readsInformation:
 		return nil, "it reads a system table"
 	case c.uses[0].ref["column_name_alias"] != nil:
 		return nil, "it renames the table's columns"
@@ -466,7 +466,7 @@ func (c *checker) show(n Node) error {
 		}
 	case "SHOW_SPECIAL":
 		if name := n.Str("table_name"); n.Node("query") == nil && (name == `"tables"` || name == "__show_tables_expanded") {
-			c.st.NeedsAll = true
+			c.showsTables++
 			return nil
 		}
 	}

@@ -300,9 +300,7 @@ func (c *checker) base(u *use, p place) error {
 		if !slices.Contains(information, Fold(name)) {
 			return ErrorAt(n.Position(), "table information_schema.%s is not available; available tables: %s", name, strings.Join(information, ", "))
 		}
-		c.st.NeedsAll = true
-		c.st.Definitions = c.st.Definitions || Fold(name) == "views"
-		return nil
+		schema, c.readsInformation = Listings, true
 	default:
 		return ErrorAt(n.Position(), "table %s.%s is not available: the schemas are main, metric, system and information_schema",
 			n.Str("schema_name"), name)

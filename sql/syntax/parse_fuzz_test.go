@@ -86,9 +86,9 @@ func listed(t *testing.T, v any) {
 			}
 		}
 		switch v["schema_name"] {
-		case nil, "main", "metric", "system", "information_schema":
+		case nil, "main", "metric", "system", Listings:
 		default:
-			if s, _ := v["schema_name"].(string); Fold(s) != "main" && Fold(s) != "metric" && Fold(s) != "system" && Fold(s) != "information_schema" {
+			if s, _ := v["schema_name"].(string); Fold(s) != "main" && Fold(s) != "metric" && Fold(s) != "system" {
 				t.Fatalf("schema %v was accepted", v["schema_name"])
 			}
 		}

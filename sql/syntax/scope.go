@@ -195,7 +195,7 @@ func (a *analysis) tableColumn(t *Table, name string) *column {
 	}
 	kind, known := a.schema(t, name)
 	switch {
-	case !known || t.Schema == "system":
+	case !known, t.Schema == "system" && name != "table_name": // system.columns lists only the tables that are needed.
 		return untraced
 	case kind == "":
 		return nil

@@ -236,7 +236,7 @@ func examine(ast []byte, text string, params Params) (*checker, Node, error) {
 	if err := c.fields(root, "a statement", statementForm, nil, place{}); err != nil {
 		return nil, nil, err
 	}
-	return c, root, nil
+	return c, root, c.redirectListings()
 }
 
 // finish makes the statement's text, parameters and tables.
@@ -435,17 +435,13 @@ type Statement struct {
 	// Text is what DuckDB is to run: the text given to Parse, with system.x
 	// written as memory.system.x and last(v, t), first(v, t) as arg_max, arg_min.
 	Text string
-	// Tables are the tables it reads, except those of information_schema, in no
-	// particular order. Whether they exist is for the caller to check.
+	// Tables are the tables it reads, in no particular order.
+	// Whether they exist is for the caller to check.
 	Tables []Table
 	// PromQL are its calls of promql, promql_buckets and series.
 	PromQL []*PromQL
 	// Params are the parameters it uses, sorted, as DuckDB names them.
 	Params []string
-	// NeedsAll: it lists tables (SHOW TABLES, information_schema).
-	NeedsAll bool
-	// Definitions: it reads information_schema.views, which shows how its Tables are read from files.
-	Definitions bool
 	// Describe: all of it is a DESCRIBE, or it can return no rows, so only the columns of its tables are needed.
 	Describe bool
 	// Delete is what a DELETE deletes; nil for all other statements.
@@ -476,7 +472,7 @@ type Statement struct {
 // Table is one table that a statement reads, under one name of one schema, in
 // however many places.
 type Table struct {
-	// Schema is "" (for main too), "metric" or "system", in small letters.
+	// Schema is "" (for main too), "metric", "system" or Listings, in small letters.
 	Schema string
 	// Name is as first written; another spelling that differs in the case of
 	// ASCII letters only is the same table to DuckDB.

@@ -239,11 +239,11 @@ func TestParameters(t *testing.T) {
 	if diff := cmp.Diff([]string{"a", "b"}, st.Params); diff != "" {
 		t.Error(diff)
 	}
-	if st := mustParse(t, "DESCRIBE t", nil); !st.Describe || st.NeedsAll {
+	if st := mustParse(t, "DESCRIBE t", nil); !st.Describe || st.Tables[0].Schema == Listings {
 		t.Errorf("%+v", st)
 	}
 	for _, text := range []string{"SHOW TABLES", "SHOW ALL TABLES", "from information_schema.columns"} {
-		if st := mustParse(t, text, nil); !st.NeedsAll || st.Describe {
+		if st := mustParse(t, text, nil); st.Tables[0].Schema != Listings || st.Describe {
 			t.Errorf("%s: %+v", text, st)
 		}
 	}

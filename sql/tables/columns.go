@@ -6,19 +6,33 @@ import (
 	"hash/crc32"
 	"io"
 	"maps"
+	"math"
+	"regexp"
 	"slices"
+	"strings"
 
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
 	"herringbone/storage/budget"
+	"herringbone/storage/manifest"
 )
 
 // columnRow is one row of system.columns.
 type columnRow struct {
-	table     string
-	id        int64
-	position  int64
-	name, typ string
+	schema, table string
+	id            int64
+	position      int64
+	name, typ     string
+}
+
+// columnFields are table_schema and the columns of system.columns.
+var columnFields = []plan.ArrowColumn[columnRow]{
+	plan.TextColumn("table_schema", func(r columnRow) string { return r.schema }),
+	plan.TextColumn("table_name", func(r columnRow) string { return r.table }),
+	plan.IntColumn("table_id", func(r columnRow) int64 { return r.id }),
+	plan.IntColumn("position", func(r columnRow) int64 { return r.position }),
+	plan.TextColumn("name", func(r columnRow) string { return r.name }),
+	plan.TextColumn("type", func(r columnRow) string { return r.typ }),
 }
 
 // columnRowBytes is the memory of one row, with its Arrow form.
@@ -27,31 +41,36 @@ const columnRowBytes = 200
 // firstTableID leaves the lower IDs to PostgreSQL's built-in objects.
 const firstTableID = 1 << 14
 
-// writeColumns lists the columns of every table. Unlike SHOW TABLES, it includes metrics that differ only in case.
-func writeColumns(ctx context.Context, ts *Schema, w io.Writer, _ syntax.Filter) error {
-	tables, err := ts.store.Tables(ts.tenant)
+func writeColumns(ctx context.Context, ts *Schema, w io.Writer, f syntax.Filter) error {
+	list, err := ts.columnRows(ctx, f, math.MaxInt)
 	if err != nil {
-		return fmt.Errorf("list tables: %w", err)
+		return err
 	}
-	columns := map[string][]columnRow{
-		Exemplars: {
-			{name: "__name__", typ: "VARCHAR"}, {name: "time", typ: "TIMESTAMPTZ"}, {name: "value", typ: "DOUBLE"},
-			{name: "labels", typ: "MAP(VARCHAR, VARCHAR)"}, {name: "exemplar_labels", typ: "MAP(VARCHAR, VARCHAR)"},
-		},
+	return plan.WriteRows(w, columnFields[1:], list)
+}
+
+// columnRows lists the first perTable columns of each table in the schema main. Only the tables that f lets through are
+// certain to be listed, and complete.
+func (ts *Schema) columnRows(ctx context.Context, f syntax.Filter, perTable int) ([]columnRow, error) {
+	tables, err := ts.metricsFor(f)
+	if err != nil {
+		return nil, fmt.Errorf("list tables: %w", err)
 	}
-	key := func(name string) string {
-		if folded := syntax.Fold(name); folded == Samples || folded == Exemplars {
-			return folded
+	if perTable == 1 { // No table starts with a label, and naming their columns is most of the work.
+		for i := range tables {
+			tables[i].Labels = nil
 		}
-		return name
 	}
-	for name, t := range ts.listed(tables, map[string]bool{Exemplars: true}, key) {
-		if err := budget.Reserve(ctx, int64(len(t.Columns))*columnRowBytes); err != nil {
-			return err
+	columns := map[string][]columnRow{Exemplars: exemplars.columnRows(Main, perTable)}
+	for name, t := range ts.listed(tables) {
+		rows := make([]columnRow, min(len(t.Columns), perTable))
+		if err := budget.Reserve(ctx, int64(len(rows))*columnRowBytes); err != nil {
+			return nil, err
 		}
-		for _, c := range t.Columns {
-			columns[name] = append(columns[name], columnRow{name: c.Name, typ: c.Type()})
+		for i := range rows {
+			rows[i] = columnRow{schema: Main, table: name, position: int64(i + 1), name: t.Columns[i].Name, typ: t.Columns[i].Type()}
 		}
+		columns[name] = rows
 	}
 	var list []columnRow
 	taken := map[int64]bool{}
@@ -62,15 +81,50 @@ func writeColumns(ctx context.Context, ts *Schema, w io.Writer, _ syntax.Filter)
 			id++
 		}
 		taken[id] = true
-		for i, c := range columns[name] {
-			list = append(list, columnRow{name, id, int64(i + 1), c.name, c.typ})
+		for _, row := range columns[name] {
+			row.id = id
+			list = append(list, row)
 		}
 	}
-	return plan.WriteRows(w, []plan.ArrowColumn[columnRow]{
-		plan.TextColumn("table_name", func(r columnRow) string { return r.table }),
-		plan.IntColumn("table_id", func(r columnRow) int64 { return r.id }),
-		plan.IntColumn("position", func(r columnRow) int64 { return r.position }),
-		plan.TextColumn("name", func(r columnRow) string { return r.name }),
-		plan.TextColumn("type", func(r columnRow) string { return r.typ }),
-	}, list)
+	return list, nil
+}
+
+// maxLookups bounds the names that are looked up one by one, because each lookup is a request to every shard.
+const maxLookups = 16
+
+// metricsFor returns the metrics behind the tables that f lets through, and perhaps others.
+func (ts *Schema) metricsFor(f syntax.Filter) (found []manifest.Table, err error) {
+	if f.MinT > f.MaxT {
+		return nil, nil
+	}
+	i := slices.IndexFunc(f.Labels, func(t syntax.LabelTest) bool { return t.Column == "table_name" })
+	needsAll := func(name string) bool { return name == Samples || strings.Contains(name, plan.Visible("\x00")) }
+	if i < 0 || len(f.Labels[i].Values) > maxLookups || slices.ContainsFunc(f.Labels[i].Values, needsAll) {
+		return ts.store.Tables(ts.tenant)
+	}
+	metrics := slices.Clone(f.Labels[i].Values)
+	for _, name := range f.Labels[i].Values {
+		if at := strings.LastIndexByte(name, '@'); at > 0 {
+			metrics = append(metrics, name[:at])
+		}
+	}
+	for _, metric := range metrics {
+		t, ok, err := ts.store.Table(ts.tenant, metric)
+		if err != nil {
+			return nil, err
+		} else if ok {
+			found = append(found, t)
+		}
+	}
+	return found, nil
+}
+
+var columnDefinition = regexp.MustCompile(`(\w+)"? (MAP\(.*?\)|\w+)`)
+
+// columnRows lists the first columns of t.
+func (t *Made) columnRows(schema string, most int) (rows []columnRow) {
+	for i, m := range columnDefinition.FindAllStringSubmatch(t.columns, most) {
+		rows = append(rows, columnRow{schema: schema, table: t.Name, position: int64(i + 1), name: m[1], typ: m[2]})
+	}
+	return rows
 }

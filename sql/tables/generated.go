@@ -22,7 +22,7 @@ var systemTables = []Made{
 	{"labels", "name VARCHAR, metrics BIGINT, \"values\" BIGINT", writeLabels},
 	{"files", "id VARCHAR, kind VARCHAR, partition VARCHAR, day DATE, days BIGINT, level BIGINT, name VARCHAR, bytes BIGINT, rows BIGINT, series BIGINT, min_time TIMESTAMPTZ, max_time TIMESTAMPTZ, min_name VARCHAR, max_name VARCHAR, sequence BIGINT, writer VARCHAR, created TIMESTAMPTZ", writeFiles},
 	{"partitions", "kind VARCHAR, partition VARCHAR, day DATE, days BIGINT, files BIGINT, max_level BIGINT, files_by_level MAP(VARCHAR, VARCHAR), bytes BIGINT, rows BIGINT, min_time TIMESTAMPTZ, max_time TIMESTAMPTZ", writePartitions},
-	{"usage", "day DATE, tenant VARCHAR, metric VARCHAR, samples BIGINT, refused_samples BIGINT, active_series BIGINT, created_series BIGINT, received_bytes BIGINT, stored_bytes BIGINT, queries BIGINT, read_samples BIGINT, cpu_seconds DOUBLE, metric_reads BIGINT", writeUsage},
+	{"usage", "day DATE, tenant VARCHAR, metric VARCHAR, samples BIGINT, refused_samples BIGINT, active_series BIGINT, created_series BIGINT, received_bytes BIGINT, stored_bytes BIGINT, queries BIGINT, read_samples BIGINT, cpu_seconds DOUBLE, metric_reads BIGINT, day_bytes BIGINT", writeUsage},
 	{"queries", "id BIGINT, started TIMESTAMPTZ, seconds DOUBLE, state VARCHAR, sql VARCHAR, rows BIGINT, bytes BIGINT, error VARCHAR", writeQueries},
 	{"columns", "table_name VARCHAR, table_id BIGINT, position BIGINT, name VARCHAR, type VARCHAR", writeColumns},
 	{"views", "name VARCHAR, expr VARCHAR, step VARCHAR, since DATE", writeViews},
@@ -34,7 +34,9 @@ var exemplars = Made{Exemplars, "__name__ VARCHAR, time TIMESTAMPTZ, value DOUBL
 var filterable = []string{Exemplars, "metrics", "labels", "columns", "views"}
 
 // Filterable reports whether a statement that is restricted by label may read t.
-func (t *Made) Filterable() bool { return slices.Contains(filterable, t.Name) }
+func (t *Made) Filterable() bool {
+	return slices.Contains(filterable, t.Name) || listings[t.Name] != ""
+}
 
 // IsMade reports whether ref means a table that is not read from files. That is so for
 // all of the schema system, whether it has the table or not, and for the tenant's views.
@@ -57,21 +59,30 @@ func FindMade(ref syntax.Table) (t Made, ok bool, err error) {
 			names[i] = t.Name
 		}
 		return t, false, syntax.ErrorAt(-1, "table system.%s does not exist; available tables: %s", ref.Name, strings.Join(names, ", "))
+	case schema == syntax.Listings:
+		return listing(syntax.Fold(ref.Name)), true, nil
 	case (schema == "" || schema == Main) && strings.EqualFold(ref.Name, Exemplars):
 		return exemplars, true, nil
 	}
 	return t, false, nil
 }
 
-// View returns the quoted name of t in DuckDB.
-func (t *Made) View() string {
-	if t.Name == Exemplars {
-		return Main + "." + syntax.QuoteName(t.Name)
+// CreateView returns the statement that makes t visible, once its rows are in the table loaded.
+func (t *Made) CreateView(loaded string) string {
+	switch {
+	case listings[t.Name] != "":
+		return "CREATE VIEW " + t.Name + " AS " + strings.ReplaceAll(listings[t.Name], "#rows", loaded)
+	case t.Name == Exemplars:
+		return "CREATE VIEW " + Main + "." + Exemplars + " AS FROM " + loaded
 	}
-	return "memory." + System + "." + syntax.QuoteName(t.Name)
+	return "CREATE VIEW memory." + System + "." + syntax.QuoteName(t.Name) + " AS FROM " + loaded
 }
 
-// Write writes the rows of t as an Arrow IPC stream. f may leave out some.
-func (ts *Schema) Write(ctx context.Context, w io.Writer, t Made, f syntax.Filter) error {
-	return t.write(ctx, ts, w, f)
+// Write writes the rows of t as an Arrow IPC stream. It may leave out those that ref does not need.
+func (ts *Schema) Write(ctx context.Context, w io.Writer, t Made, ref syntax.Table) error {
+	needsIDs := t.Name == "columns" && (ref.Columns == nil || slices.Contains(ref.Columns, "table_id"))
+	if needsIDs { // Two names with the same hash get their IDs in order, so all names count.
+		ref.Filter.Labels = nil
+	}
+	return t.write(ctx, ts, w, ref.Filter)
 }

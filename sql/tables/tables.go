@@ -161,44 +161,18 @@ func (ts *Schema) resolutions() []int64 {
 	return list
 }
 
-// Stubs are the statements that make every table visible that a statement does not
-// read: for SHOW TABLES and information_schema. read are the names, in small
-// letters, of the tables of the schema main that it does read, made those of the
-// tables that were made for it.
-func (ts *Schema) Stubs(read, made []string) ([]string, error) {
-	tables, err := ts.store.Tables(ts.tenant)
-	if err != nil {
-		return nil, fmt.Errorf("list tables: %w", err)
-	}
-	taken := map[string]bool{Exemplars: true}
-	for _, name := range read {
-		taken[name] = true
-	}
-	var statements []string
-	for name, t := range ts.listed(tables, taken, syntax.Fold) {
-		statements = append(statements, t.Stub(Main+"."+syntax.QuoteName(name)))
-	}
-	if !slices.Contains(made, Exemplars) {
-		statements = append(statements, "CREATE TABLE "+Exemplars+" ("+exemplars.columns+")")
-	}
-	for _, t := range systemTables {
-		if !slices.Contains(made, t.Name) {
-			statements = append(statements, "CREATE TABLE memory."+System+"."+t.Name+" ("+t.columns+")")
-		}
-	}
-	return statements, nil
-}
-
 // listed yields tables by name: samples, the views, the metrics that they do not hide, and the downsampled data that may
-// have rows according to the catalog. It skips the names whose key is in taken, and adds the keys of those it yields.
-func (ts *Schema) listed(tables []manifest.Table, taken map[string]bool, key func(name string) string) iter.Seq2[string, plan.Table] {
-	take := func(name string) bool {
-		free := !taken[key(name)]
-		taken[key(name)] = true
-		return free
-	}
+// have rows according to the catalog.
+func (ts *Schema) listed(tables []manifest.Table) iter.Seq2[string, plan.Table] {
 	return func(yield func(string, plan.Table) bool) {
-		if take(Samples) && !yield(Samples, plan.SamplesTable(tables)) {
+		taken := map[string]bool{}
+		take := func(name string) bool {
+			folded := syntax.Fold(name)
+			free := !taken[name] && folded != Samples && folded != Exemplars
+			taken[name] = true
+			return free
+		}
+		if !yield(Samples, plan.SamplesTable(tables)) {
 			return
 		}
 		for _, v := range ts.Views.sorted() {
