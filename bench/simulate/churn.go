@@ -30,7 +30,7 @@ type churnHour struct {
 // Churn writes steady and short-lived series for a simulated day, and says after each
 // hour what is left of the latter in memory.
 func Churn(ctx context.Context, o ChurnOptions, out io.Writer) error {
-	return onNode(ctx, o.Dir, o.Load.Start, nil, func(n *node) error {
+	return onNode(ctx, o.Dir, o.Load.Start, func(n *node) error {
 		fmt.Fprintf(out, "%5s %12s %12s %8s\n", "hour", "known series", "live MB", "files")
 		return churnOn(ctx, o, n, func(hour int, h churnHour) {
 			fmt.Fprintf(out, "%5d %12d %12.1f %8d\n", hour, h.known, float64(h.heap)/1e6, h.files)

@@ -16,7 +16,7 @@ func TestChurnKeepsMemoryFlat(t *testing.T) {
 	o := ChurnOptions{Fresh: 2000}
 	o.Load = workload.Load{Series: 300, Start: time.Date(2026, 9, 28, 0, 0, 0, 0, time.UTC), Duration: 6 * time.Hour, Step: time.Minute}
 	var hours []churnHour
-	err := onNode(t.Context(), t.TempDir(), o.Load.Start, nil, func(n *node) error {
+	err := onNode(t.Context(), t.TempDir(), o.Load.Start, func(n *node) error {
 		return churnOn(t.Context(), o, n, func(_ int, h churnHour) { hours = append(hours, h) })
 	})
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/bench/workload"
 	"herringbone/internal/seed"
 	"herringbone/internal/tier"
 	"herringbone/promql"
@@ -54,12 +55,12 @@ func (w *watched) compareCounts(j *countJudges) (proven int64) {
 		selector := name + pick(w.rng, "", "", " offset 7m", " offset 40m")
 		text := pick(w.rng, "count(%s)", "group(%s)", "absent(%s)", "count(gauge_a and on (host, disk) %s)", "count(gauge_b unless on (host, disk) %s)")
 		at := w.clock.now().Add(-time.Duration(w.rng.IntN(5400)) * time.Second * time.Duration(w.rng.IntN(2)))
-		form := url.Values{"time": {stamp(at)}}
+		form := url.Values{"time": {workload.UnixSeconds(at)}}
 		path := "/api/v1/query?"
 		if w.rng.IntN(2) == 0 {
 			text = strings.Replace(text, "(", " by (host) (", 1)
 			text = strings.Replace(text, "absent by (host)", "absent", 1)
-			path, form = "/api/v1/query_range?", url.Values{"start": {stamp(at.Add(-time.Hour))}, "end": {stamp(at)}, "step": {pick(w.rng, "15", "61", "300")}}
+			path, form = "/api/v1/query_range?", url.Values{"start": {workload.UnixSeconds(at.Add(-time.Hour))}, "end": {workload.UnixSeconds(at)}, "step": {pick(w.rng, "15", "61", "300")}}
 		}
 		form.Set("query", fmt.Sprintf(text, selector))
 		got, want := ask(j.byIndex, path+form.Encode()), ask(j.bySamples, path+form.Encode())

@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 
+	"herringbone/bench/workload"
 	"herringbone/compactor"
 	"herringbone/compactor/plan"
 	"herringbone/internal/floattest"
@@ -284,7 +285,7 @@ func (w *watched) look() bool {
 			end = end.Add(-time.Duration(w.rng.IntN(100)) * p.step)
 		}
 		form := url.Values{
-			"query": {p.query}, "start": {stamp(end.Add(-p.span))}, "end": {stamp(end)}, "step": {strconv.FormatFloat(p.step.Seconds(), 'f', -1, 64)},
+			"query": {p.query}, "start": {workload.UnixSeconds(end.Add(-p.span))}, "end": {workload.UnixSeconds(end)}, "step": {strconv.FormatFloat(p.step.Seconds(), 'f', -1, 64)},
 		}
 		got := w.answer(form)
 		form.Set("nocache", "1")
