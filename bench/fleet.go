@@ -103,12 +103,12 @@ func (r *fleetRun) storeRecording(ctx context.Context) error {
 func (r *fleetRun) loadAndQuery(ctx context.Context) error {
 	w := defaultWriteOptions()
 	w.Load = workload.Load{Series: r.Hosts * r.recording.SeriesPerHost(), Duration: r.Duration, Step: r.recording.Interval, Seed: 1, Recording: r.recording}
-	w.Shape.Connections, w.Shape.Pregenerate, w.Settle, w.Timeout = 4, false, r.Settle, r.Timeout
+	w.Shape.Connections, w.Settle, w.Timeout = 4, r.Settle, r.Timeout
 	w.Slices = min(24, w.Load.Steps()) // The servers take turns, so a change in the machine's speed affects them all.
 	for _, s := range r.servers {
 		w.Targets = append(w.Targets, s.WriteTarget())
 	}
-	if _, err := measureWrites(ctx, &w); err != nil {
+	if err := writeLoad(ctx, &w); err != nil {
 		return err
 	}
 	if err := r.addDiskUse(ctx, "Bytes per sample, fleet", 0, w.Load.Samples()); err != nil {

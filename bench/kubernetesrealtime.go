@@ -78,7 +78,7 @@ func (r *kubernetesRun) measureRealtime(ctx context.Context) error {
 	}
 	r.addValue("Lag of a scrape, median (s)", workload.Summarise(lags).P50/1000)
 	r.addValue("Lag of a scrape, maximum (s)", workload.Summarise(lags).Max/1000)
-	r.addValue("Slowest write request (s)", w.result().Ack.Max/1000)
+	r.addValue("Slowest write request (s)", w.slowest().Seconds())
 	r.addValue("CPU of the generator (s)", w.own.CPU.Seconds())
 	r.addValue("Dashboard loads", float64(len(loads)))
 	r.addValue("Dashboard load, median (ms)", workload.Summarise(loads).P50)

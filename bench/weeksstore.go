@@ -109,8 +109,7 @@ func (r *weeksRun) build(ctx context.Context, p workload.Peer, phase weeksPhase)
 func (r *weeksRun) ingest(ctx context.Context, s *workload.Server) error {
 	w := defaultWriteOptions()
 	w.Load, w.Settle, w.Timeout = r.load, 0, r.Timeout
-	w.Shape.Connections, w.Shape.Pregenerate = 4, false
+	w.Shape.Connections = 4
 	w.Targets = []workload.Target{s.WriteTarget()}
-	_, err := measureWrites(ctx, &w)
-	return err
+	return writeLoad(ctx, &w)
 }

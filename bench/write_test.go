@@ -7,9 +7,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -24,7 +21,6 @@ import (
 
 // receiver is a remote-write endpoint that remembers what it took.
 type receiver struct {
-	protocol workload.Protocol
 	// refuse answers instead of the receiver if it returns true.
 	refuse func(w http.ResponseWriter, r *http.Request, request int) bool
 
@@ -46,8 +42,10 @@ func (rc *receiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if rc.refuse != nil && rc.refuse(w, r, rc.requests) {
 		return
 	}
-	for k, v := range rc.protocol.Headers() {
-		if r.Header.Get(k) != v {
+	want := http.Header{}
+	workload.SetWriteHeaders(want)
+	for k := range want {
+		if r.Header.Get(k) != want.Get(k) {
 			rc.problems = append(rc.problems, fmt.Sprintf("header %s is %q", k, r.Header.Get(k)))
 		}
 	}
@@ -55,17 +53,15 @@ func (rc *receiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		rc.problems = append(rc.problems, err.Error())
 	}
-	n, err := workloadtest.Collect(rc.got, string(rc.protocol), packed)
-	if err != nil {
+	if _, err := workloadtest.Collect(rc.got, packed); err != nil {
 		rc.problems = append(rc.problems, err.Error())
 	}
-	w.Header().Set("X-Prometheus-Remote-Write-Samples-Written", strconv.Itoa(n))
 	w.WriteHeader(http.StatusNoContent)
 }
 
-func serve(t *testing.T, p workload.Protocol) (*receiver, string) {
+func serve(t *testing.T) (*receiver, string) {
 	t.Helper()
-	rc := &receiver{protocol: p, got: map[string][]workloadtest.Stamp{}}
+	rc := &receiver{got: map[string][]workloadtest.Stamp{}}
 	s := httptest.NewServer(rc)
 	t.Cleanup(s.Close)
 	return rc, s.URL
@@ -75,9 +71,9 @@ func testLoad() workload.Load {
 	return workload.Load{Series: 230, Start: time.Date(2026, 1, 2, 3, 4, 0, 0, time.UTC), Duration: 5 * time.Minute, Step: 15 * time.Second, Seed: 7}
 }
 
-func testWrite(p workload.Protocol, urls ...string) writeOptions {
+func testWrite(urls ...string) writeOptions {
 	o := defaultWriteOptions()
-	o.Load, o.Shape.Protocol, o.Shape.Connections, o.Shape.SamplesPerRequest = testLoad(), p, 4, 100
+	o.Load, o.Shape.Connections, o.Shape.SamplesPerRequest = testLoad(), 4, 100
 	o.Settle = 0
 	for i, u := range urls {
 		o.Targets = append(o.Targets, workload.Target{Name: fmt.Sprint("t", i), URL: u + "/api/v1/write"})
@@ -86,8 +82,7 @@ func testWrite(p workload.Protocol, urls ...string) writeOptions {
 }
 
 func write(ctx context.Context, o writeOptions) error {
-	_, err := measureWrites(ctx, &o)
-	return err
+	return writeLoad(ctx, &o)
 }
 
 // samplesOf lists the samples of a load by label set, in order.
@@ -109,66 +104,48 @@ func firstSeries(t *testing.T, l workload.Load) string {
 // firstRequest decodes the first request of a load, which has up to size samples.
 func firstRequest(t *testing.T, l workload.Load, size int) map[string][]workloadtest.Stamp {
 	t.Helper()
-	r, err := workload.NewRequests(l, size)
-	if err != nil {
-		t.Fatal(err)
-	}
-	packed, _, _ := r.Next(l.Steps())
+	r, _ := l.Feeds(workload.Shape{Connections: 1, SamplesPerRequest: size})[0].Next(l.Steps())
 	all := map[string][]workloadtest.Stamp{}
-	if _, err := workloadtest.Collect(all, string(workload.Protocol1), packed); err != nil {
+	if _, err := workloadtest.Collect(all, r.Bytes); err != nil {
 		t.Fatal(err)
 	}
 	return all
 }
 
 func TestWriteDeliversEverySampleInOrder(t *testing.T) {
-	for _, p := range []workload.Protocol{workload.Protocol1, workload.Protocol2} {
-		for _, slices := range []int{1, 3} {
-			t.Run(fmt.Sprintf("%s slices=%d", p, slices), func(t *testing.T) {
-				a, urlA := serve(t, p)
-				b, urlB := serve(t, p)
-				o := testWrite(p, urlA, urlB)
-				o.Slices = slices
-				if err := write(context.Background(), o); err != nil {
-					t.Fatal(err)
+	for _, slices := range []int{1, 3} {
+		t.Run(fmt.Sprintf("slices=%d", slices), func(t *testing.T) {
+			a, urlA := serve(t)
+			b, urlB := serve(t)
+			o := testWrite(urlA, urlB)
+			o.Slices = slices
+			if err := write(context.Background(), o); err != nil {
+				t.Fatal(err)
+			}
+			for _, rc := range []*receiver{a, b} {
+				if diff := cmp.Diff(samplesOf(t, o.Load), rc.got); diff != "" {
+					t.Errorf("wrong samples (-want +got):\n%s", diff)
 				}
-				for _, rc := range []*receiver{a, b} {
-					if diff := cmp.Diff(samplesOf(t, o.Load), rc.got); diff != "" {
-						t.Errorf("wrong samples (-want +got):\n%s", diff)
-					}
-					if len(rc.problems) > 0 {
-						t.Errorf("requests were wrong: %q", rc.problems)
-					}
+				if len(rc.problems) > 0 {
+					t.Errorf("requests were wrong: %q", rc.problems)
 				}
-			})
-		}
+			}
+		})
 	}
 }
 
-func TestWriteReport(t *testing.T) {
-	rc, url := serve(t, workload.Protocol1)
-	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "file"), make([]byte, 2*testLoad().Samples()), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	o := testWrite(workload.Protocol1, url)
-	o.Targets[0].PID, o.Targets[0].Dir, o.Targets[0].After = os.Getpid(), dir, url+"/flush"
-	results, err := measureWrites(t.Context(), &o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := results[0]
-	if r.Samples != o.Load.Samples() || r.BytesPerSample != 2 || r.Statuses["204"] != rc.requests || rc.flushes != 1 {
-		t.Errorf("%d flushes, %d requests, result %+v", rc.flushes, rc.requests, r)
-	}
-	if r.TotalCPU <= 0 || r.LoadCPU > r.TotalCPU || r.PeakBytes < r.AnonBytes || r.AnonBytes == 0 || r.Ack.P50 <= 0 || r.Ack.Max < r.Ack.P99 {
-		t.Errorf("result %+v", r)
+func TestWriteEndsWithOneFlush(t *testing.T) {
+	rc, url := serve(t)
+	o := testWrite(url)
+	o.Targets[0].After = url + "/flush"
+	if err := write(t.Context(), o); err != nil || rc.flushes != 1 {
+		t.Errorf("%d flushes, error %v", rc.flushes, err)
 	}
 }
 
 func TestWriteRetriesOverload(t *testing.T) {
 	for _, status := range []int{http.StatusServiceUnavailable, http.StatusTooManyRequests, http.StatusInternalServerError} {
-		rc, url := serve(t, workload.Protocol1)
+		rc, url := serve(t)
 		refused := 0
 		rc.refuse = func(w http.ResponseWriter, _ *http.Request, request int) bool {
 			if request%5 != 0 {
@@ -178,7 +155,7 @@ func TestWriteRetriesOverload(t *testing.T) {
 			w.WriteHeader(status)
 			return true
 		}
-		o := testWrite(workload.Protocol1, url)
+		o := testWrite(url)
 		if err := write(context.Background(), o); err != nil {
 			t.Fatal(err)
 		}
@@ -189,12 +166,12 @@ func TestWriteRetriesOverload(t *testing.T) {
 }
 
 func TestRetriesAreBounded(t *testing.T) {
-	rc, url := serve(t, workload.Protocol1)
+	rc, url := serve(t)
 	rc.refuse = func(w http.ResponseWriter, _ *http.Request, _ int) bool {
 		http.Error(w, "too busy", http.StatusServiceUnavailable)
 		return true
 	}
-	o := testWrite(workload.Protocol1, url)
+	o := testWrite(url)
 	o.Shape.Connections, o.Shape.Retries = 1, 2
 	err := write(context.Background(), o)
 	if err == nil || !strings.Contains(err.Error(), "too busy") || rc.requests != 3 {
@@ -203,7 +180,7 @@ func TestRetriesAreBounded(t *testing.T) {
 }
 
 func TestRetryAfterIsHonoured(t *testing.T) {
-	rc, url := serve(t, workload.Protocol1)
+	rc, url := serve(t)
 	rc.refuse = func(w http.ResponseWriter, _ *http.Request, request int) bool {
 		if request != 1 {
 			return false
@@ -212,7 +189,7 @@ func TestRetryAfterIsHonoured(t *testing.T) {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return true
 	}
-	o := testWrite(workload.Protocol1, url)
+	o := testWrite(url)
 	o.Shape.Connections = 1
 	begin := time.Now()
 	if err := write(context.Background(), o); err != nil {
@@ -224,7 +201,7 @@ func TestRetryAfterIsHonoured(t *testing.T) {
 }
 
 func TestRefusalEndsTheTargetAndNotTheRun(t *testing.T) {
-	bad, urlBad := serve(t, workload.Protocol1)
+	bad, urlBad := serve(t)
 	bad.refuse = func(w http.ResponseWriter, _ *http.Request, request int) bool {
 		if request < 3 {
 			return false
@@ -232,8 +209,8 @@ func TestRefusalEndsTheTargetAndNotTheRun(t *testing.T) {
 		http.Error(w, "out of order sample", http.StatusBadRequest)
 		return true
 	}
-	good, urlGood := serve(t, workload.Protocol1)
-	o := testWrite(workload.Protocol1, urlBad, urlGood)
+	good, urlGood := serve(t)
+	o := testWrite(urlBad, urlGood)
 	err := write(context.Background(), o)
 	if !errors.Is(err, series.ErrInvalid) || !strings.Contains(err.Error(), "out of order sample") {
 		t.Errorf("error %v", err)
@@ -246,21 +223,10 @@ func TestRefusalEndsTheTargetAndNotTheRun(t *testing.T) {
 	}
 }
 
-func TestSecondProtocolWantsItsCounts(t *testing.T) {
-	rc, url := serve(t, workload.Protocol2)
-	rc.refuse = func(w http.ResponseWriter, _ *http.Request, _ int) bool {
-		w.WriteHeader(http.StatusNoContent) // Without the header: nothing was written.
-		return true
-	}
-	if err := write(context.Background(), testWrite(workload.Protocol2, url)); !errors.Is(err, series.ErrInvalid) {
-		t.Errorf("error %v", err)
-	}
-}
-
 // TestConnectionsStayTogether holds the first request of one connection back
 // and wants that the others stop at the permitted distance.
 func TestConnectionsStayTogether(t *testing.T) {
-	o := testWrite(workload.Protocol1)
+	o := testWrite()
 	o.Shape.MaxSkew = time.Minute
 	limit := o.Load.Start.Add(o.Shape.MaxSkew + 2*o.Load.Step).UnixMilli()
 	held := firstSeries(t, o.Load)
@@ -272,7 +238,7 @@ func TestConnectionsStayTogether(t *testing.T) {
 			t.Error(err)
 		}
 		got := map[string][]workloadtest.Stamp{}
-		if _, err := workloadtest.Collect(got, string(workload.Protocol1), packed); err != nil {
+		if _, err := workloadtest.Collect(got, packed); err != nil {
 			t.Error(err)
 		}
 		if _, ok := got[held]; ok {
@@ -300,7 +266,7 @@ func TestConnectionsStayTogether(t *testing.T) {
 func TestTargetsTakeTurns(t *testing.T) {
 	var mu sync.Mutex
 	var turns []string
-	o := testWrite(workload.Protocol1)
+	o := testWrite()
 	o.Slices = 4
 	for _, name := range []string{"a", "b"} {
 		s := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
@@ -322,10 +288,10 @@ func TestTargetsTakeTurns(t *testing.T) {
 }
 
 func TestRedirectsAreNotFollowed(t *testing.T) {
-	rc, url := serve(t, workload.Protocol1)
+	rc, url := serve(t)
 	s := httptest.NewServer(http.RedirectHandler(url, http.StatusTemporaryRedirect))
 	defer s.Close()
-	if err := write(context.Background(), testWrite(workload.Protocol1, s.URL)); !errors.Is(err, series.ErrInvalid) {
+	if err := write(context.Background(), testWrite(s.URL)); !errors.Is(err, series.ErrInvalid) {
 		t.Errorf("error %v", err)
 	}
 	if rc.requests != 0 {
@@ -334,28 +300,26 @@ func TestRedirectsAreNotFollowed(t *testing.T) {
 }
 
 func TestFlushThatFailsIsAnError(t *testing.T) {
-	_, url := serve(t, workload.Protocol1)
+	_, url := serve(t)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "disk full", http.StatusInternalServerError)
 	}))
 	defer s.Close()
-	for _, set := range []func(*workload.Target){func(t *workload.Target) { t.After = s.URL }, func(t *workload.Target) { t.DiskAfter = s.URL }} {
-		o := testWrite(workload.Protocol1, url)
-		set(&o.Targets[0])
-		if err := write(context.Background(), o); err == nil || !strings.Contains(err.Error(), "disk full") {
-			t.Errorf("error %v", err)
-		}
+	o := testWrite(url)
+	o.Targets[0].After = s.URL
+	if err := write(context.Background(), o); err == nil || !strings.Contains(err.Error(), "disk full") {
+		t.Errorf("error %v", err)
 	}
 }
 
 func TestWriteIsBoundedInTime(t *testing.T) {
-	rc, url := serve(t, workload.Protocol1)
+	rc, url := serve(t)
 	rc.refuse = func(w http.ResponseWriter, _ *http.Request, _ int) bool {
 		w.Header().Set("Retry-After", "3600")
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return true
 	}
-	o := testWrite(workload.Protocol1, url)
+	o := testWrite(url)
 	o.Timeout = 300 * time.Millisecond
 	if err := write(context.Background(), o); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("error %v", err)
@@ -375,30 +339,7 @@ func TestWriteEndsWithItsContext(t *testing.T) {
 		<-entered
 		cancel()
 	}()
-	if err := write(ctx, testWrite(workload.Protocol1, hang.URL)); !errors.Is(err, context.Canceled) {
+	if err := write(ctx, testWrite(hang.URL)); !errors.Is(err, context.Canceled) {
 		t.Errorf("error %v", err)
-	}
-}
-
-func TestDiskUseAddsUpLengths(t *testing.T) {
-	dir := t.TempDir()
-	for name, size := range map[string]int{"wal/1": 10, "wal/2": 5, "objects/a/b": 100, "top": 1} {
-		path := filepath.Join(dir, name)
-		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(path, make([]byte, size), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	total, entries, err := workload.DiskUse(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if diff := cmp.Diff(map[string]int64{"wal": 15, "objects": 100, "top": 1}, entries); diff != "" || total != 116 {
-		t.Errorf("total %d, entries (-want +got):\n%s", total, diff)
-	}
-	if _, _, err := workload.DiskUse(filepath.Join(dir, "absent")); err == nil {
-		t.Error("an absent directory has a size")
 	}
 }

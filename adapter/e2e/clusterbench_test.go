@@ -113,16 +113,8 @@ func (c *clusterBench) measure(b *testing.B, prepare, fn func()) {
 func (c *clusterBench) write(b *testing.B, start time.Time, seed uint64) {
 	load, shape := c.load, workload.DefaultShape()
 	load.Start, load.Seed = start, seed
-	made, err := workload.NewFeeds(b.Context(), load, shape)
-	if err != nil {
-		b.Fatal(err)
-	}
-	feeds, err := made.Open()
-	if err != nil {
-		b.Fatal(err)
-	}
 	var wg sync.WaitGroup
-	for i, feed := range feeds {
+	for i, feed := range load.Feeds(shape) {
 		to := workload.NewSender(c.client, c.nodes[i%len(c.nodes)].url("/api/v1/write"), shape)
 		wg.Go(func() {
 			for {

@@ -109,9 +109,7 @@ func (n *node) close() error {
 // send gives one request to the remote-write handler.
 func (n *node) send(ctx context.Context, body []byte) error {
 	req := httptest.NewRequestWithContext(ctx, http.MethodPost, "/api/v1/write", bytes.NewReader(body))
-	for name, value := range workload.Protocol1.Headers() {
-		req.Header.Set(name, value)
-	}
+	workload.SetWriteHeaders(req.Header)
 	res := httptest.NewRecorder()
 	n.write.ServeHTTP(res, req)
 	if res.Code != http.StatusNoContent {

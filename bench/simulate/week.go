@@ -24,20 +24,20 @@ type Options struct {
 
 // pour writes a load and calls after at the end of every simulated interval.
 func (w *week) pour(ctx context.Context, l workload.Load, every time.Duration, after func(context.Context) error) error {
-	requests, err := workload.NewRequests(l, weekRequest)
-	if err != nil {
+	if err := l.Validate(); err != nil {
 		return err
 	}
+	feed := l.Feeds(workload.Shape{Connections: 1, SamplesPerRequest: weekRequest})[0]
 	defer terminal.Show(os.Stderr, "simulated time", func() (int64, int64) {
 		return w.clock.now().Sub(l.Start).Milliseconds(), l.Duration.Milliseconds()
 	})()
 	steps := max(1, int(every/l.Step))
 	for until := steps; until <= l.Steps(); until += steps {
 		// Making the requests does not count.
-		for body, samples, ok := requests.Next(until); ok; body, samples, ok = requests.Next(until) {
-			w.received += int64(len(body))
-			w.samples += int64(samples)
-			if err := measure(&w.write, func() error { return w.send(ctx, body) }); err != nil {
+		for r, ok := feed.Next(until); ok; r, ok = feed.Next(until) {
+			w.received += int64(len(r.Bytes))
+			w.samples += int64(r.Samples)
+			if err := measure(&w.write, func() error { return w.send(ctx, r.Bytes) }); err != nil {
 				return err
 			}
 		}

@@ -75,7 +75,7 @@ func TestClusterFeedsSendTheSeries(t *testing.T) {
 	for _, f := range c.Feeds(2) {
 		for _, until := range []int{7, 1000} {
 			for r, ok := f.Next(until); ok; r, ok = f.Next(until) {
-				if n, err := workloadtest.Collect(sent, "1.0", r.Bytes); err != nil || n != r.Samples || r.Step >= until {
+				if n, err := workloadtest.Collect(sent, r.Bytes); err != nil || n != r.Samples || r.Step >= until {
 					t.Fatalf("the request of scrape %d has %d samples, want %d: %v", r.Step, n, r.Samples, err)
 				}
 			}

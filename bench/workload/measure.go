@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"math"
 	"os"
 	"path/filepath"
@@ -18,7 +17,7 @@ import (
 )
 
 // This file reads what a server costs from outside of it: CPU time and memory of
-// its process from the operating system, the size of its directory, and quantiles of
+// its process from the operating system, and quantiles of
 // how long its answers took.
 //
 // CPU time and memory can be read on Linux; elsewhere they are errors that wrap
@@ -165,39 +164,6 @@ func WatchMemory(pid int, every time.Duration, f func() error) (most Memory, err
 			return most, err
 		}
 	}
-}
-
-// DiskUse adds up the lengths of the files under dir, whole and for each entry
-// at its top. A file that goes away meanwhile does not count.
-func DiskUse(dir string) (total int64, entries map[string]int64, err error) {
-	entries = map[string]int64{}
-	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if errors.Is(err, fs.ErrNotExist) && path != dir {
-			return nil
-		}
-		if err != nil || !d.Type().IsRegular() {
-			return err
-		}
-		stat, err := d.Info()
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		rel, err := filepath.Rel(dir, path)
-		if err != nil {
-			return err
-		}
-		top, _, _ := strings.Cut(rel, string(filepath.Separator))
-		entries[top] += stat.Size()
-		total += stat.Size()
-		return nil
-	})
-	if err != nil {
-		return 0, nil, fmt.Errorf("measure %s: %w", dir, err)
-	}
-	return total, entries, nil
 }
 
 // Latency summarises durations, in milliseconds.

@@ -26,7 +26,7 @@ import (
 )
 
 // This file starts stores, sends them requests and stops them: Prometheus,
-// VictoriaMetrics and our own binary, or a Target that runs already.
+// VictoriaMetrics and our own binary.
 //
 // Life story: a Peer says how a store is started; Start runs it in a directory of its
 // own on a free loopback port and waits until it answers. A Sender delivers the requests
@@ -43,12 +43,10 @@ type Peer struct {
 	Binary string // Path, or name to look for on PATH.
 	// In Args and Config, $DIR stands for the data directory, $ADDRESS for the listen address and $PORT for its port.
 	Args    []string
-	Config  string // If set, it is written to a file and passed with --config.file.
-	Version string // The argument that prints the version.
-	Ready   string // Path that answers 200 when ready.
-	After   string // Paths as in Target; empty is none.
-	disk    string
-	data    string   // Directory to measure, below the data directory.
+	Config  string   // If set, it is written to a file and passed with --config.file.
+	Version string   // The argument that prints the version.
+	Ready   string   // Path that answers 200 when ready.
+	After   string   // Path as in Target; empty is none.
 	compact string   // Path that runs the merges that are due and waits for them.
 	busy    []string // Metrics that are 0 when no flush or merge is pending.
 	Size    []string // Metrics that add up to the size of the live files, including indexes.
@@ -68,8 +66,8 @@ func Prometheus(binary string) Peer {
 			"--storage.tsdb.path=$DIR", "--web.listen-address=$ADDRESS",
 			"--web.enable-remote-write-receiver", "--web.enable-admin-api", "--storage.tsdb.retention.time=100y", "--log.level=warn",
 		},
-		Ready: "/-/ready", disk: "/api/v1/admin/tsdb/snapshot", data: "snapshots",
-		Sync: "answers after a write to its WAL, which is synced only when a segment of 128 MB is full; disk: a snapshot, all samples in blocks",
+		Ready: "/-/ready",
+		Sync:  "answers after a write to its WAL, which is synced only when a segment of 128 MB is full",
 	}
 }
 
@@ -390,12 +388,9 @@ func (s *Server) PID() int { return s.cmd.Process.Pid }
 
 // WriteTarget is the server's remote-write endpoint.
 func (s *Server) WriteTarget() Target {
-	t := Target{Name: s.Peer.Name, URL: s.Base + "/api/v1/write", PID: s.PID(), Dir: filepath.Join(s.Dir, "data", s.Peer.data)}
+	t := Target{Name: s.Peer.Name, URL: s.Base + "/api/v1/write", PID: s.PID()}
 	if s.Peer.After != "" {
 		t.After = s.Base + s.Peer.After
-	}
-	if s.Peer.disk != "" {
-		t.DiskAfter = s.Base + s.Peer.disk
 	}
 	return t
 }
@@ -422,16 +417,11 @@ func readVersion(ctx context.Context, path, arg string) string {
 type Target struct {
 	Name string
 	URL  string // Of the remote-write endpoint.
-	// PID is the server's process, for its CPU time and memory; 0 is unknown.
+	// PID is the server's process, for its memory; 0 is unknown.
 	PID int
-	// Dir is the directory whose size counts as disk use; empty is unknown.
-	Dir string
 	// After is posted to when the load is over; what the server does for it
 	// counts as its cost (a flush).
 	After string
-	// DiskAfter is posted to before the directory is measured and costs nothing
-	// (a snapshot that a server would not make by itself).
-	DiskAfter string
 }
 
 const (
@@ -442,19 +432,17 @@ const (
 // Sender is one connection's side of the conversation and its notes. It is used
 // by one goroutine.
 type Sender struct {
-	client   *http.Client
-	url      string
-	protocol Protocol
-	retries  int
+	client  *http.Client
+	url     string
+	retries int
 
-	Latencies []time.Duration // Of acknowledged requests, first byte out to answer in.
-	Statuses  map[string]int
-	Samples   int64 // Acknowledged.
+	Slowest  time.Duration // Of the acknowledged requests, first byte out to answer in.
+	Statuses map[string]int
 }
 
 // NewSender sends to a remote-write endpoint as the shape says.
 func NewSender(c *http.Client, url string, s Shape) *Sender {
-	return &Sender{client: c, url: url, protocol: s.Protocol, retries: s.Retries, Statuses: map[string]int{}}
+	return &Sender{client: c, url: url, retries: s.Retries, Statuses: map[string]int{}}
 }
 
 // Send delivers one request, repeating it as a Prometheus would: after 5xx, 429
@@ -466,8 +454,7 @@ func (s *Sender) Send(ctx context.Context, b Request) error {
 		begin := time.Now()
 		wait, err := s.attempt(ctx, b, attempt)
 		if err == nil {
-			s.Latencies = append(s.Latencies, time.Since(begin))
-			s.Samples += int64(b.Samples)
+			s.Slowest = max(s.Slowest, time.Since(begin))
 			return nil
 		}
 		if ctx.Err() != nil || errors.Is(err, series.ErrInvalid) {
@@ -489,9 +476,7 @@ func (s *Sender) attempt(ctx context.Context, b Request, attempt int) (time.Dura
 	if err != nil {
 		return 0, series.Errorf(series.ErrInvalid, "%w", err)
 	}
-	for k, v := range s.protocol.Headers() {
-		req.Header.Set(k, v)
-	}
+	SetWriteHeaders(req.Header)
 	if attempt > 0 {
 		req.Header.Set("Retry-Attempt", strconv.Itoa(attempt))
 	}
@@ -502,10 +487,10 @@ func (s *Sender) attempt(ctx context.Context, b Request, attempt int) (time.Dura
 	}
 	defer resp.Body.Close()
 	s.Statuses[strconv.Itoa(resp.StatusCode)]++
-	return retryAfter(resp.Header, time.Now()), s.judge(resp, b)
+	return retryAfter(resp.Header, time.Now()), judge(resp)
 }
 
-func (s *Sender) judge(resp *http.Response, b Request) error {
+func judge(resp *http.Response) error {
 	if resp.StatusCode/100 != 2 {
 		err := fmt.Errorf("%s: %s", resp.Status, excerpt(resp.Body))
 		if resp.StatusCode/100 == 5 || resp.StatusCode == http.StatusTooManyRequests {
@@ -516,13 +501,6 @@ func (s *Sender) judge(resp *http.Response, b Request) error {
 	// Read to the end, or the connection is not used again.
 	if _, err := io.Copy(io.Discard, io.LimitReader(resp.Body, 1<<20)); err != nil {
 		return fmt.Errorf("read response: %w", err)
-	}
-	if s.protocol != Protocol2 {
-		return nil
-	}
-	const header = "X-Prometheus-Remote-Write-Samples-Written"
-	if got := resp.Header.Get(header); got != strconv.Itoa(b.Samples) {
-		return series.Errorf(series.ErrInvalid, "%s with %s %q for a request of %d samples", resp.Status, header, got, b.Samples)
 	}
 	return nil
 }

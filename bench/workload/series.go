@@ -5,9 +5,8 @@
 // Equal Loads make equal samples, whoever makes them and over however many
 // connections. A host shows the series of Exporter, each with a signal of its own: a
 // counter, a gauge, a bucket of a histogram. Feeds deals the series out to
-// connections and encodes them as remote-write 1.0 or 2.0, on the fly or before the
-// clock starts; a connection takes its requests from a Feed in the order of time.
-// SQLLoad is the load of the SQL benchmark: days of many series and a year of few.
+// connections and encodes them as remote-write 1.0; a connection takes its requests
+// from a Feed in the order of time.
 // Cluster is the load of the Kubernetes benchmark: pods that come and go.
 //
 // Nothing here reads a clock or opens a connection.
@@ -28,13 +27,8 @@ import (
 
 // Shape says how a Load is sent.
 type Shape struct {
-	Protocol          Protocol
 	Connections       int // Each sends one request at a time.
 	SamplesPerRequest int
-	// Pregenerate makes all requests before the clock starts and keeps them in
-	// memory, at most MaxPrepared bytes.
-	Pregenerate bool
-	MaxPrepared int64
 	// MaxSkew is how far in the samples' time a connection may run ahead of the
 	// slowest one. Senders are not further apart in life either, and Prometheus
 	// refuses samples an hour behind its newest.
@@ -46,27 +40,7 @@ type Shape struct {
 
 // DefaultShape is that of a Prometheus with its default queue, 16 shards wide.
 func DefaultShape() Shape {
-	return Shape{
-		Protocol: Protocol1, Connections: 16, SamplesPerRequest: 2000,
-		Pregenerate: true, MaxPrepared: 4 << 30, MaxSkew: 30 * time.Minute, Retries: 20,
-	}
-}
-
-// Validate checks the bounds. Errors wrap series.ErrInvalid.
-func (s Shape) Validate() error {
-	switch {
-	case s.Protocol != Protocol1 && s.Protocol != Protocol2:
-		return series.Errorf(series.ErrInvalid, "unknown protocol %q: must be %s or %s", s.Protocol, Protocol1, Protocol2)
-	case s.Connections < 1 || s.Connections > 1024:
-		return series.Errorf(series.ErrInvalid, "--connections is %d, but must be between 1 and 1024", s.Connections)
-	case s.SamplesPerRequest < 1 || s.SamplesPerRequest > 100_000:
-		return series.Errorf(series.ErrInvalid, "--samples-per-request is %d, but must be between 1 and 100000", s.SamplesPerRequest)
-	case s.MaxSkew <= 0:
-		return series.Errorf(series.ErrInvalid, "skew %v must be positive", s.MaxSkew)
-	case s.Retries < 0 || s.Retries > 1000:
-		return series.Errorf(series.ErrInvalid, "--retries is %d, but must be between 0 and 1000", s.Retries)
-	}
-	return nil
+	return Shape{Connections: 16, SamplesPerRequest: 2000, MaxSkew: 30 * time.Minute, Retries: 20}
 }
 
 // signal makes the values of one series, one a step.
