@@ -43,14 +43,10 @@ func register(app *kingpin.Application) map[string]func(ctx context.Context) err
 }
 
 // parsedFlag is a flag that is set by a function.
-type parsedFlag struct {
-	set        func(text string) error
-	repeatable bool
-}
+type parsedFlag struct{ set func(text string) error }
 
 func (f parsedFlag) Set(text string) error { return f.set(text) }
 func (f parsedFlag) String() string        { return "" }
-func (f parsedFlag) IsCumulative() bool    { return f.repeatable }
 
 func adapterFlag(c *kingpin.CmdClause, path *string) {
 	c.Flag("adapter", "Path to the herringbone binary. By default, it is looked up next to this binary and then in PATH.").StringVar(path)

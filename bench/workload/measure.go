@@ -167,20 +167,13 @@ func WatchMemory(pid int, every time.Duration, f func() error) (most Memory, err
 }
 
 // Latency summarises durations, in milliseconds.
-type Latency struct {
-	P50 float64 `json:"p50_ms"`
-	P90 float64 `json:"p90_ms"`
-	P99 float64 `json:"p99_ms"`
-	Max float64 `json:"max_ms"`
-}
+type Latency struct{ P50, Max float64 }
 
 // Summarise sorts durations in place.
 func Summarise(durations []time.Duration) Latency {
 	slices.Sort(durations)
 	return Latency{
 		P50: Millis(Quantile(durations, 0.5)),
-		P90: Millis(Quantile(durations, 0.9)),
-		P99: Millis(Quantile(durations, 0.99)),
 		Max: Millis(Quantile(durations, 1)),
 	}
 }

@@ -125,7 +125,7 @@ func TestQuantile(t *testing.T) {
 
 func TestSummariseSorts(t *testing.T) {
 	got := Summarise([]time.Duration{4e6, 1e6, 3e6, 2e6})
-	want := Latency{P50: 2, P90: 4, P99: 4, Max: 4}
+	want := Latency{P50: 2, Max: 4}
 	if got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
