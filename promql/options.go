@@ -108,8 +108,6 @@ type Options struct {
 	// Ready is asked before each request; an error is answered 503. nil: always
 	// ready.
 	Ready func() error
-	// Replay is the progress of recovery in WAL segments. nil: all zero.
-	Replay func() (first, last, current int)
 
 	Config      func() string     // Text of the configuration, without secrets. nil: empty.
 	Flags       map[string]string // Command line, without secrets.

@@ -45,8 +45,8 @@ func (a *API) upstream(registry features.Collector) *apiv1.API {
 		a.opts.Flags,
 		apiv1.GlobalURLOptions{},
 		a.readyFunc,
-		a.admin(),
-		"", // Directory of snapshots; that route is ours.
+		nothing{}, // The TSDB. Handlers of ours delete.
+		"",        // Directory of snapshots; that route is ours.
 		a.opts.Delete != nil,
 		searchOff, searchLimit,
 		a.log,
@@ -104,6 +104,9 @@ func (nothing) Delete(context.Context, int64, int64, ...*labels.Matcher) error {
 func (nothing) Snapshot(string, bool) error            { return errors.ErrUnsupported }
 func (nothing) Stats(string, int) (*tsdb.Stats, error) { return nil, errors.ErrUnsupported }
 func (nothing) BlockMetas() ([]tsdb.BlockMeta, error)  { return []tsdb.BlockMeta{}, nil }
+func (nothing) WALReplayStatus() (tsdb.WALReplayStatus, error) {
+	return tsdb.WALReplayStatus{}, nil
+}
 func (nothing) ScrapePoolConfig(pool string) (*config.ScrapeConfig, error) {
 	return nil, fmt.Errorf("scrape pool %q not found", pool)
 }
@@ -115,22 +118,6 @@ func noRules(context.Context) apiv1.RulesRetriever                      { return
 func emptyConfig() config.Config                                        { return config.Config{} }
 func noNotifications() []notifications.Notification                     { return []notifications.Notification{} }
 func noSubscription() (<-chan notifications.Notification, func(), bool) { return nil, nil, false }
-
-// admin is the part of a TSDB that web/api/v1 needs. Handlers of ours delete.
-func (a *API) admin() apiv1.TSDBAdminStats { return admin{api: a} }
-
-type admin struct {
-	nothing
-	api *API
-}
-
-func (d admin) WALReplayStatus() (tsdb.WALReplayStatus, error) {
-	if d.api.opts.Replay == nil {
-		return tsdb.WALReplayStatus{}, nil
-	}
-	first, last, current := d.api.opts.Replay()
-	return tsdb.WALReplayStatus{Min: first, Max: last, Current: current}, nil
-}
 
 // statusCode replaces the HTTP status that web/api/v1 would choose. A few of its endpoints
 // report every error as one of execution, and it answers 500 to errors that a retry may
