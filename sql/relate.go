@@ -87,7 +87,7 @@ func (q *query) look() error {
 
 // needs returns what the statement needs of all of its tables.
 func (q *query) needs() scan.Needs {
-	needs := scan.Needs{NoRows: q.statement.Describe, Estimates: q.statement.Joins()}
+	needs := scan.Needs{NoRows: q.statement.Describe, AllRows: q.request.Whole, Estimates: q.statement.Joins()}
 	if top := q.statement.Top; top != nil && top.Nearest && len(q.samplesRefs()) == 1 && !q.request.Whole {
 		needs.Nearest = top
 	}

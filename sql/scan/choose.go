@@ -39,6 +39,8 @@ const (
 	indexedShare = 16
 	// Reading by index may use 1/indexedMemoryShare of the memory that the statement has left. The result needs some too.
 	indexedMemoryShare = 2
+	// maxWitnessBytes bounds the memory for a table's distinct labels, and the work that is lost if they are too many.
+	maxWitnessBytes = 64 << 20
 	// maxCells bounds rows times columns of a loaded table: a column that no row has costs as much as others.
 	maxCells = 1 << 20
 	// maxNamedMetrics bounds the metrics whose unflushed files a table reads separately. Each can need a scan of its own in the view.

@@ -30,6 +30,7 @@
 //	unflushed, few                 an Arrow table                                  few.go
 //	unflushed, many                files that statements share, or a private one   unflushed.go
 //	a step with few rows in all    read by series index, as an Arrow table         indexed.go
+//	only their distinct labels     a row for each combination, as an Arrow table   distinct.go
 //	a small part of a data file    an extract: a new file with only these rows     extract.go, extractcache.go
 //	a file with a hidden series    extracts, always                                isolate.go
 //	intervals that no file has     a private file, computed by the node            intervals.go
@@ -40,7 +41,7 @@
 // Views and Arrow tables have only the labels that the statement refers to, unless deduplication or __series__ needs the others.
 //
 // choose.go makes these choices, and has all of their thresholds. A choice affects the cost of a statement, the order of unsorted
-// rows and the rounding of sums, but not which rows it sees.
+// rows and the rounding of sums, but not its result otherwise.
 //
 // A step fails if it would lack samples that downsampling has dropped (dropped.go).
 //

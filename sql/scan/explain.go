@@ -37,6 +37,9 @@ func (st *Statement) physicalOf(b *lines, r *Table, indent int) error {
 	if r.table.Resolution > 0 {
 		b.add(indent+1, "AggregatesExec: intervals of %v; intervals that span files are merged", time.Duration(r.table.Resolution)*time.Millisecond)
 	}
+	if r.indexed != nil && r.indexed.witnesses {
+		b.add(indent+1, "DistinctLabelsExec: needs only the combinations of labels that have a sample")
+	}
 	if r.pruned.masked > 0 {
 		b.add(indent+1, "MaskExec: filters deleted or expired rows in %s", human.Count(r.pruned.masked, "file"))
 	}

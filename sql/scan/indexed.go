@@ -1,6 +1,7 @@
 package scan
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -22,7 +23,12 @@ type indexed struct {
 	trace    *series.Trace // nil: nobody asked for a plan.
 	table    string        // The worker's table of the rows, if a view reads it.
 	reserved int64         // Of the statement's memory.
+
+	witnesses bool // They only stand for the rows. See distinct.go.
 }
+
+// selector finds the series to load for a time range. done ends their use.
+type selector func(ctx context.Context, r *Table, minT, maxT int64) (list []series.Series, done func() error, err error)
 
 // selectedSeriesBytes is about what the store reserves for a series that it finds in one file, without its labels.
 const selectedSeriesBytes = 300
@@ -86,14 +92,19 @@ func (st *Statement) readsByIndex(r *Table, step *Step) (bool, error) {
 // files, deduplicated: if it can, as a table of that name, which saves a view.
 //
 // It returns errTooManyIndexed if there are more rows than chooseStep allows. The caller then drops the incomplete table.
-func (st *Statement) makeIndexed(r *Table, minT, maxT int64) error {
+func (st *Statement) makeIndexed(r *Table, minT, maxT int64, find selector) error {
 	r.indexed = &indexed{}
+	ctx := st.ctx
+	if st.explain {
+		r.indexed.trace = &series.Trace{}
+		ctx = series.WithTrace(ctx, r.indexed.trace)
+	}
 	before := st.memory.Held() // The store reserves memory for a selection until the query ends, and does not say how much.
 	defer func() {
 		st.memory.Settle(before + int64(len(r.indexed.Refs))*selectedSeriesBytes) // The worker has the rows now.
 		r.indexed.reserved = st.memory.Held() - before
 	}()
-	list, done, err := st.selectIndexed(r, minT, maxT)
+	list, done, err := find(ctx, r, minT, maxT)
 	if err != nil {
 		return fmt.Errorf("select rows by index: %w", err)
 	}
@@ -150,13 +161,8 @@ func (st *Statement) dropIndexed(r *Table) error {
 	return nil
 }
 
-// selectIndexed finds the series, once for each time range. done ends their use.
-func (st *Statement) selectIndexed(r *Table, minT, maxT int64) (list []series.Series, done func() error, err error) {
-	ctx := st.ctx
-	if st.explain {
-		r.indexed.trace = &series.Trace{}
-		ctx = series.WithTrace(ctx, r.indexed.trace)
-	}
+// selectIndexed is a selector that finds the series once for each time range.
+func (st *Statement) selectIndexed(ctx context.Context, r *Table, minT, maxT int64) (list []series.Series, done func() error, err error) {
 	var sets []series.Set
 	closeAll := func() (err error) {
 		for _, set := range sets {

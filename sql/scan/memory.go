@@ -24,7 +24,7 @@ func (st *Statement) findUnflushed(r *Table) (err error) {
 		restricted: st.filter.Restricts(), otherShards: st.node.opts.Store.AsksOthers(st.tenant),
 	}
 	how := chooseUnflushed(facts) // If the rows are many.
-	if !st.hasSharedFiles(r, how) {
+	if r.ref.Distinct != nil || !st.hasSharedFiles(r, how) {
 		if how, err = st.selectUnflushed(r, facts); err != nil || how == arrowTable || how == privateFile {
 			return err
 		}
@@ -75,6 +75,14 @@ func (st *Statement) selectUnflushed(r *Table, facts unflushedFacts) (how delive
 	}
 	if err := set.Err(); err != nil {
 		return 0, err
+	}
+	if r.ref.Distinct != nil {
+		selection := st.memory.Held() - held
+		thinned, err := st.thinUnflushed(r, list)
+		if thinned || err != nil {
+			st.memory.Shrink(selection)
+			return arrowTable, err
+		}
 	}
 	facts.rows = 0
 	var samples series.Samples

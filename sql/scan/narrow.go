@@ -108,6 +108,7 @@ func (r *Table) Scout(use syntax.Table) (scout *Table, name string) {
 	r.st.scouts++
 	name = fmt.Sprintf("__scout_%d", r.st.scouts)
 	scout = r.part(use.Filter)
+	scout.ref.Distinct = nil
 	scout.lists = nil // Its own query has those conditions.
 	scout.view, scout.viewed, scout.ref.Columns = "main."+name, true, use.Columns
 	scout.table.Columns = slices.DeleteFunc(slices.Clone(r.table.Columns), func(c plan.Column) bool { return c.Kind == plan.Key })

@@ -29,6 +29,8 @@ type Store interface {
 	Snapshot() *manifest.Snapshot
 	// SelectStored is Select for only the files of a snapshot.
 	SelectStored(ctx context.Context, snapshot *manifest.Snapshot, tenant series.Tenant, q series.Query) (series.Set, error)
+	// AddWitnesses adds what a query selects from some raw files of a snapshot.
+	AddWitnesses(ctx context.Context, w *read.Witnesses, snapshot *manifest.Snapshot, files []*manifest.File, q series.Query) error
 	// Resolutions returns the downsampled data that a read may find. See aggregate.Source.
 	Resolutions(ctx context.Context, tenant series.Tenant, q series.Query) ([]aggregate.Resolution, error)
 	// SelectIntervals returns what a table of intervals is made of, in memory and in files.

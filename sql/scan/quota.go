@@ -3,6 +3,7 @@ package scan
 import (
 	"errors"
 
+	"herringbone/storage/read"
 	"herringbone/storage/series"
 )
 
@@ -14,7 +15,7 @@ var errTooManyIndexed = errors.New("the step has too many rows to be read by ind
 // doesNotFit reports whether the rows that were read by index are too many, or too large for the worker. A scan needs less memory.
 func doesNotFit(err error) bool {
 	var worker interface{ ExceedsMemory() bool }
-	return errors.Is(err, errTooManyIndexed) || errors.As(err, &worker) && worker.ExceedsMemory()
+	return errors.Is(err, errTooManyIndexed) || errors.Is(err, read.ErrTooManyWitnesses) || errors.As(err, &worker) && worker.ExceedsMemory()
 }
 
 // rowQuota is the number of rows that some series may return together.

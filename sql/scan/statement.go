@@ -39,6 +39,7 @@ type Env struct {
 // Needs is what a statement needs of its tables, in addition to what each Ref says.
 type Needs struct {
 	NoRows    bool // Only the columns.
+	AllRows   bool // Even where distinct labels are enough, because the request has progressive=false.
 	Estimates bool // The number of rows in each scan, because it joins them.
 	// Nearest, if not nil, says that only the newest or oldest samples of each series can be in the result.
 	Nearest *syntax.Top

@@ -81,6 +81,9 @@ func (st *Statement) newTable(ref Ref) *Table {
 	r := &Table{st: st, ref: ref.Table, view: ref.View, table: ref.Definition, opened: map[string]*plan.Source{}}
 	r.ranges = sampleRanges(ref.Filter, r.table.Resolution)
 	r.restrict(st.filter)
+	if r.table.Resolution > 0 || st.noIndex || st.needs.AllRows {
+		r.ref.Distinct = nil
+	}
 	return r
 }
 

@@ -39,6 +39,11 @@ func (r *Table) Show(step Step) error {
 func (st *Statement) show(r *Table, step Step) (err error) {
 	switch step.kind {
 	case everything:
+		if r.ref.Distinct != nil {
+			if shown, err := st.showWitnesses(r); shown || err != nil {
+				return err
+			}
+		}
 		if step.sources, err = st.openAll(r); err != nil {
 			return err
 		}
@@ -91,7 +96,7 @@ func (st *Statement) makeView(r *Table, step Step) error {
 		return err
 	}
 	if step.how == readByIndex {
-		err := st.makeIndexed(r, step.minT, step.maxT)
+		err := st.makeIndexed(r, step.minT, step.maxT, st.selectIndexed)
 		if step.probe || !doesNotFit(err) { // For a probe, see Steps.Abandon.
 			return err
 		}

@@ -45,7 +45,7 @@ func (d *Deletion) finish() {
 		d.Nothing = true
 		return
 	}
-	d.MinT, d.MaxT = d.times()
+	d.MinT, d.MaxT = timesWithin(d.bounds)
 	d.Nothing = d.Nothing || d.MinT > d.MaxT
 }
 
@@ -59,10 +59,10 @@ func (d *Deletion) Keywords() []string {
 	return words
 }
 
-// times is the range of times within all bounds, which must be known.
-func (d *Deletion) times() (minT, maxT int64) {
+// timesWithin returns the range of times within all bounds, which must be known.
+func timesWithin(bounds []bound) (minT, maxT int64) {
 	minT, maxT = math.MinInt64, math.MaxInt64
-	for _, b := range d.bounds {
+	for _, b := range bounds {
 		us := *b.value.known
 		switch b.op {
 		case "COMPARE_GREATERTHANOREQUALTO":

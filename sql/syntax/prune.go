@@ -131,6 +131,9 @@ func (p *pruner) setFilters() {
 		t := &p.st.Tables[i]
 		t.Filter = a.neededBy(t.uses).filter()
 	}
+	for i := range p.st.Tables { // The filters come first, because the steps of an analysis are limited.
+		p.st.Tables[i].Distinct = a.distinctRange(&p.st.Tables[i])
+	}
 }
 
 // neededBy returns what the uses of one table or subquery need of it.

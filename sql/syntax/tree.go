@@ -481,6 +481,9 @@ type Table struct {
 	// of other tables' columns. nil is all, a list without elements is none.
 	Columns []string
 	Filter  Filter
+	// Distinct is set if the statement needs only the distinct labels of the rows in one time range. It has the times that are
+	// certainly in that range, and is not empty. See distinct.go.
+	Distinct *series.TimeRange
 
 	uses []*use
 }

@@ -58,6 +58,16 @@ func (e Entry) TemporaryLabels() labels.Labels {
 	return e.Labels()
 }
 
+// Label returns the value of one label of a series from File.Match, without building the others.
+func (e Entry) Label(name string) string {
+	x := e.index
+	k := x.position(x.shapes[x.shape[e.at]], name)
+	if k < 0 {
+		return ""
+	}
+	return x.symbols[x.values[int(x.firstVal[e.at])+k]]
+}
+
 // LabelBytes estimates the memory that Labels may have to allocate.
 func (e Entry) LabelBytes() int64 { return e.index.labelBytes / int64(max(e.index.series(), 1)) }
 

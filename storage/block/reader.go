@@ -339,15 +339,21 @@ func (s *Scan) appendGroup(ref *Ref, group *Group, dst *series.Samples) error {
 	return nil
 }
 
-// Holds reports whether a series from File.Match has a sample in the range that its mask does not hide. It holds one page group at a time.
+// Holds reports whether a series from File.Match has a sample in the range that its mask does not hide.
 func (s *Scan) Holds(ref Ref, mask manifest.Mask) (bool, error) {
+	return s.Until(ref, mask, func(part *series.Samples) bool { return part.Len() > 0 })
+}
+
+// Until passes those samples to found, one page group at a time, until it returns true. It reports whether that has happened.
+func (s *Scan) Until(ref Ref, mask manifest.Mask, found func(part *series.Samples) bool) (bool, error) {
 	var part series.Samples
 	for group := range ref.groups(s.minT, s.maxT) {
 		part.Reset()
 		if err := s.appendGroup(&ref, group, &part); err != nil {
 			return false, err
 		}
-		if mask.Cut(&part); part.Len() > 0 {
+		mask.Cut(&part)
+		if found(&part) {
 			return true, nil
 		}
 	}

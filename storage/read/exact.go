@@ -58,7 +58,7 @@ func (g *gapSearch) run(ctx context.Context) error {
 		if ref := e.Ref(); !g.indexProves(&ref, mask) {
 			g.add(ref)
 		}
-		if len(g.pending) >= maxPending || g.pages.Bytes() >= block.LookupFetchBytes {
+		if g.isFull() {
 			readErr = g.readPending(ctx)
 		}
 		isEnough := g.query.Limit > 0 && matched-len(g.empty)-len(g.pending) >= g.query.Limit
@@ -102,6 +102,10 @@ func (g *gapSearch) add(ref block.Ref) {
 	} else {
 		g.pages.AddAggregates(g.open.Aggregates, ref, aggregate.First, g.query.MinT, g.lastEnd())
 	}
+}
+
+func (g *gapSearch) isFull() bool {
+	return len(g.pending) >= maxPending || g.pages.Bytes() >= block.LookupFetchBytes
 }
 
 func (g *gapSearch) readPending(ctx context.Context) error {
