@@ -107,7 +107,7 @@ func (q *query) newViewTable(view tables.PromQLView) *viewTable {
 func (table *viewTable) evaluate(first, last int64) error {
 	q, step := table.query, table.view.Step
 	start, end := time.UnixMilli(first).Add(step), time.UnixMilli(last).Add(step)
-	if err := checkViewZone(q.request.Settings.Zone, step, time.UnixMilli(first), end); err != nil {
+	if err := checkViewZone(q.request.Settings.Zone, step, first, end.UnixMilli()); err != nil {
 		return err
 	}
 	const durationBytes = 8
@@ -129,13 +129,15 @@ func (table *viewTable) evaluate(first, last int64) error {
 	return nil
 }
 
-// checkViewZone returns an error if a period between two times could span a local midnight.
-func checkViewZone(name string, step time.Duration, from, to time.Time) error {
+// checkViewZone returns an error if a period between two times, in milliseconds, could span a local midnight.
+func checkViewZone(name string, step time.Duration, from, to int64) error {
 	zone, err := time.LoadLocation(name)
 	if err != nil {
 		return err
 	}
-	for t := from.In(zone); !t.IsZero() && t.Before(to); _, t = t.ZoneBounds() {
+	// Offsets last for more than a day, so it is enough to check each day and the end.
+	for day := from; day < to+series.DayMillis; day += series.DayMillis {
+		t := time.UnixMilli(min(day, to)).In(zone)
 		if _, seconds := t.Zone(); time.Duration(seconds)*time.Second%step != 0 {
 			return series.Errorf(series.ErrInvalid, "steps of %s do not add up to days in the time zone %s (%s); "+
 				"give the view a step of 15m, or run the statement in UTC", model.Duration(step), name, t.Format("-07:00"))
