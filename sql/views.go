@@ -36,6 +36,8 @@ func (q *query) loadViews() error {
 	if err := q.current(); err != nil {
 		return err
 	}
+	// Resolving drops the filters of generated tables, which relate has yet to make.
+	defer copy(q.statement.Tables, slices.Clone(q.statement.Tables))
 	if _, err := q.resolve(); err != nil { // Time bounds cross a join only once the columns are known.
 		return err
 	}
@@ -140,7 +142,7 @@ func checkViewZone(name string, step time.Duration, from, to int64) error {
 		t := time.UnixMilli(min(day, to)).In(zone)
 		if _, seconds := t.Zone(); time.Duration(seconds)*time.Second%step != 0 {
 			return series.Errorf(series.ErrInvalid, "steps of %s do not add up to days in the time zone %s (%s); "+
-				"give the view a step of 15m, or run the statement in UTC", model.Duration(step), name, t.Format("-07:00"))
+				"give the view a step of 15m", model.Duration(step), name, t.Format("-07:00"))
 		}
 	}
 	return nil

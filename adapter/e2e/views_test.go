@@ -39,7 +39,10 @@ func TestViewsGuide(t *testing.T) {
 	for hour := range time.Duration(recipeNow + 1) {
 		team.points = append(team.points, floatPoint(recipeOrigin.Add(hour*time.Hour).UnixMilli(), 1))
 	}
-	n.mustSend(protocolTwo, []sent{team})
+	// In the last hour of February in Berlin, the namespace also has another team, whose series ends before the hour does.
+	former := sent{labels: labels.FromStrings("__name__", "kube_namespace_labels", "namespace", "shop", "label_team", "former")}
+	former.points = []point{floatPoint(recipeOrigin.Add(-30*time.Minute).UnixMilli(), 1)}
+	n.mustSend(protocolTwo, []sent{team, former})
 	r := recipeChecker{n, docBlocks(t)}
 	for _, b := range r.blocks {
 		if b.kind == "sh views" {
@@ -57,6 +60,10 @@ func TestViewsGuide(t *testing.T) {
 	}
 	near("FROM cpu_cost", fmt.Sprintf("[[2026-03-01 sales %.1[1]f] [2026-03-01 <nil> %.1[1]f] [2026-04-01 sales %.1[2]f] [2026-04-01 <nil> %.1[2]f]]",
 		marchHours*3*0.04, aprilHours*3*0.04))
+	const lastHour = "SELECT label_team, round(value, 2) FROM cpu_cost WHERE namespace = 'shop' AND time = '2026-02-28 22:00:00+00' ORDER BY 1"
+	if got := fmt.Sprint(n.mustSQL(lastHour).Rows); got != "[[former 0.06] [sales 0.06]]" {
+		t.Errorf("an hour with two teams: got %s", got)
+	}
 	near("available_percent", "[[2026-03-01 api 99.9] [2026-04-01 api 100]]")
 	near("slow_hours", "[[2026-04-01 api 26]]")
 

@@ -181,6 +181,7 @@ func (x viewNode) checkStatements() {
 		{text: "EXPLAIN FROM (FROM clock ORDER BY time DESC LIMIT 25)", want: "ViewExec: clock, rows from 2026-12-16T12:00:00"},
 		{text: "SELECT count(*) FROM used JOIN c USING (time, team) WHERE c.time BETWEEN '2026-03-01' AND '2026-03-02'", want: "[[4]]"},
 		{text: "SELECT count(*) FROM used JOIN c USING (time, team) WHERE used.time BETWEEN '2026-03-01' AND '2026-03-02'", want: "[[4]]"},
+		{text: "SELECT count(*) FROM exemplars e, used u WHERE e.time BETWEEN '2026-03-01' AND '2026-03-02' AND u.time = '2026-03-01'", want: "[[0]]"},
 
 		{text: "SHOW TABLES", want: "[[b_bucket] [c] [clock] [exemplars] [late] [peak] [samples] [special] [undeclared] [used] [warns]]"},
 		{text: "SELECT list(name ORDER BY position) FROM system.columns WHERE lower(table_name) = 'used'", want: "[[[time value label_count team]]]"},
