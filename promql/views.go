@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/prometheus/common/model"
@@ -42,6 +43,10 @@ func checkViewNode(node parser.Node, step time.Duration, inSubquery bool) error 
 	case *parser.AggregateExpr:
 		if n.Op == parser.TOPK || n.Op == parser.BOTTOMK {
 			return errors.New("topk and bottomk break ties differently for different time ranges; use ORDER BY and LIMIT in SQL")
+		}
+	case *parser.Call:
+		if strings.HasPrefix(n.Func.Name, "sort") {
+			return fmt.Errorf("%s has no effect on a table; use ORDER BY in SQL", n.Func.Name)
 		}
 	case *parser.MatrixSelector:
 		window = n.Range

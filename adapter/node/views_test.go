@@ -142,6 +142,7 @@ func (x viewNode) checkDefinitions() {
 		"c @ end()":                          "time range",
 		`{__name__=~"c|d"}`:                  "time range",
 		"sum(topk(1, c))":                    "ORDER BY",
+		"sort_desc(sum(c))":                  "ORDER BY",
 		"bottomk(1, c)":                      "ORDER BY",
 		"2 * (sum by (team, pod) (c) / 100)": `\"pod\", so add that to labels`,
 	} {
