@@ -309,7 +309,7 @@ fuzz:
 
 # For a nightly run or before a release. Each part can run alone, and must stay under an hour on 2 cores.
 # A part in LONG_TIERS runs the tests that declare its tier (see internal/tier).
-LONG_TIERS   := long-model long-downsampling long-cluster long-load long-year long-release long-arm64 long-sso long-interop long-senders long-kubernetes
+LONG_TIERS   := long-model long-downsampling long-cluster long-load long-year long-release long-arm64 long-sso long-interop long-senders long-bi long-kubernetes
 LONG_TARGETS := long-unit long-sql long-compactor long-race long-race-sql long-race-compactor long-fuzz $(LONG_TIERS)
 
 .PHONY: $(LONG_TARGETS) release-tools sso-tools
@@ -383,6 +383,18 @@ $(SENDERS_JARS)/pom.xml: $(SENDERS)/pom.xml
 	@.ci/require mvn=maven
 	rm -rf $(@D)
 	mvn --quiet --batch-mode --file $< dependency:copy-dependencies -DoutputDirectory=$(@D)
+	cp $< $@
+
+# Real Superset and dbt, from PyPI. Superset's libraries need Python 3.11, which is Debian's.
+BI_TOOLS := $(CACHE)/bi-tools
+
+long-bi: export HERRINGBONE_BI_TOOLS := $(BI_TOOLS)
+long-bi: $(BI_TOOLS)/superset/requirements.txt $(BI_TOOLS)/dbt/requirements.txt
+
+$(BI_TOOLS)/%/requirements.txt: adapter/e2e/testdata/bitools/%.txt
+	@.ci/require /usr/lib/python3.11/ensurepip=python3.11-venv
+	/usr/bin/python3.11 -m venv --clear $(@D)
+	$(@D)/bin/pip install --quiet --no-compile --disable-pip-version-check --requirement $<
 	cp $< $@
 
 # Single sign-on with a real Keycloak, from Maven Central.

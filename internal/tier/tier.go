@@ -34,6 +34,7 @@ const (
 	SSO     Tier = "sso"
 	Interop Tier = "interop"
 	Senders Tier = "senders"
+	BI      Tier = "bi"
 
 	Kubernetes   Tier = "kubernetes"
 	Downsampling Tier = "downsampling"
@@ -41,7 +42,7 @@ const (
 
 var (
 	nested = []Tier{Short, Race, Normal, Unit}
-	parts  = []Tier{Model, Cluster, Load, Year, Release, Arm64, SSO, Interop, Senders, Kubernetes, Downsampling}
+	parts  = []Tier{Model, Cluster, Load, Year, Release, Arm64, SSO, Interop, Senders, BI, Kubernetes, Downsampling}
 )
 
 // Current returns the tier that is running. Do not keep it in a package variable: the flags must be parsed,
