@@ -689,7 +689,7 @@ type SQLConfig struct {
 	// Enable SQL queries.
 	Enabled bool `yaml:"enabled" reload:"no"`
 	// Maximum number of concurrent SQL queries. 0 means one per 8 cores, as far as their workers fit in 10% of
-	// runtime.memory_limit, and at least 2. It means 2 if GOMEMLIMIT is set, or if storage.memory and
+	// runtime.memory_limit, and at least 2. It means 2 if GOMEMLIMIT is set, and falls towards 2 if storage.memory and
 	// query.memory together exceed their defaults.
 	MaxConcurrency int `yaml:"max_concurrency" reload:"no"`
 	// Maximum number of queries waiting for a worker.
@@ -724,7 +724,7 @@ type CompactionConfig struct {
 	Interval Duration `yaml:"interval" rare:"yes"`
 	// Number of compaction jobs that run concurrently. A large job can use several of these slots. 0 means one per
 	// 4 cores, but at most one per 4GiB of the Go memory limit, or per 256MiB of compaction.memory if that is set.
-	// Without compaction.memory, it means 1 if storage.memory and query.memory together exceed their defaults.
+	// Without compaction.memory, it means fewer if storage.memory and query.memory together exceed their defaults.
 	Concurrency int `yaml:"concurrency"`
 	// Memory for all compaction jobs, at least 16MiB. 0B means 256MiB or 15% of the Go memory limit,
 	// whichever is less, plus 256MiB for each further job, up to a sixteenth of that limit.

@@ -164,10 +164,7 @@ func (r *Runner) checkData(ctx context.Context, st *ruleState, slot time.Time) {
 	r.state.Lock()
 	defer r.state.Unlock()
 	f := &st.findings
-	isUndetermined := slices.ContainsFunc(reasons, func(why reason.Reason) bool { return why.Kind == reason.Undetermined })
 	switch {
-	case isUndetermined && len(f.CannotFire) > 0: // A failed probe does not disprove the warning.
-		return
 	case len(notes) > 0 && len(f.Notes) == 0:
 		f.NoDataSince, f.NextCheck, warnings = slot, r.schedule.After(slot.Add(s.MaxWait+r.schedule.Offset)), nil
 	case len(warnings) > 0:
@@ -186,7 +183,7 @@ func cannotFire(reasons []reason.Reason, d *spec.RuleDefinition, s *spec.Setting
 		i := slices.IndexFunc(s.SenderLabels, func(name string) bool { return why.UnknownValues[name] != "" })
 		if i >= 0 && !mayBeWritten(why.Matchers, writers) {
 			name := s.SenderLabels[i]
-			text := fmt.Sprintf("This rule cannot fire, because no series has had %s=%q for five weeks.", name, why.UnknownValues[name])
+			text := fmt.Sprintf("This rule cannot fire, because no stored series has had %s=%q for five weeks.", name, why.UnknownValues[name])
 			warnings = append(warnings, shortText(text))
 		}
 	}
@@ -222,7 +219,9 @@ func (r *Runner) checkMissed(ctx context.Context, st *ruleState, before Findings
 		if !r.sourcesOf(ctx, st).repaired(round) {
 			return false
 		}
-		r.runCheck(ctx, st, func(ctx context.Context) { missed, undecided = r.findMissed(ctx, st, first, last) })
+		r.runCheck(ctx, st, func(ctx context.Context) {
+			missed, undecided = r.findMissed(ctx, st, first, last, !before.Undecided.IsZero())
+		})
 	}
 
 	r.state.Lock()
@@ -242,7 +241,7 @@ func (r *Runner) checkMissed(ctx context.Context, st *ruleState, before Findings
 }
 
 // findMissed replays slots. It returns the latest missed alert, and the slot from which the next round has to replay, if any.
-func (r *Runner) findMissed(ctx context.Context, st *ruleState, first, last time.Time) (missed missedAlert, undecided time.Time) {
+func (r *Runner) findMissed(ctx context.Context, st *ruleState, first, last time.Time, isRepeat bool) (missed missedAlert, undecided time.Time) {
 	p := newReplayer(&Replay{Group: r.group, Index: st.index, For: time.Duration(st.For), First: first, Last: last, Compare: true}, r.env, r.host)
 	engine := p.engine
 	p.isCheck = true
@@ -251,8 +250,9 @@ func (r *Runner) findMissed(ctx context.Context, st *ruleState, first, last time
 	}
 	result := p.run(ctx)
 	undecided = p.history.undecided
+	isHopeless := isRepeat && timedOut(p.failure) && last.Sub(first) > repeatTimedOutFor
 	switch {
-	case ctx.Err() == nil && timedOut(p.failure) && last.Sub(first) > repeatTimedOutFor:
+	case isHopeless && ctx.Err() == nil:
 		r.log.Warn("could not check whether late samples have made a rule miss an alert; use \"herringbone rules replay\"",
 			"rule", st.Name(), "from", formatSlot(first), "to", formatSlot(last), "err", p.failure)
 		undecided = time.Time{}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"math/rand/v2"
 	"time"
 
@@ -30,8 +31,6 @@ const (
 	answer = 10 * time.Second
 	// It gets more time according to its size, at this many bytes per second, because buffers hide the end of an upload.
 	slowest = 256 << 10
-	// slowestLink is the rate in bytes per second that concurrent uploads are expected to have together.
-	slowestLink = 16 << 10
 	// An upload that is still sending after so many times that period fails, so that its caller can begin again.
 	sendingStalls = 32
 	// lastChance is the time for an attempt that starts at the deadline of its call.
@@ -193,15 +192,17 @@ func (c *call) send(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	allowed := min(c.stall, max(time.Until(c.deadline), lastChance))
-	own := c.linkTime()
-	c.store.uploadTime.Add(int64(own))
-	defer c.store.uploadTime.Add(-int64(own))
-	watchdog := time.AfterFunc(allowed, func() {
-		if own > 0 { // Its last bytes may wait in a buffer, behind those of the other uploads.
-			_ = work.Sleep(ctx, time.Duration(c.store.uploadTime.Load())-own)
+	link := c.joinLink()
+	defer func() { c.deadline = c.deadline.Add(link.leave()) }()
+	var watchdog *time.Timer
+	watchdog = time.AfterFunc(math.MaxInt64, func() {
+		if more := link.extend(allowed); more > 0 {
+			watchdog.Reset(more)
+			return
 		}
 		cancel(errStalled)
 	})
+	watchdog.Reset(allowed) // Only now can the function read the variable.
 	defer watchdog.Stop()
 	last := time.Now()
 	trickling := last.Add(sendingStalls * c.stall)
@@ -227,15 +228,6 @@ func (c *call) send(ctx context.Context) error {
 		return errors.New(err.Error()) // A query must not take it for its own timeout.
 	}
 	return err
-}
-
-// linkTime is how much longer the other uploads may take because this call shares their link. It is at most the time that a call
-// has for a response, so that a store which hangs is noticed no later than by uploads in turn.
-func (c *call) linkTime() time.Duration {
-	if c.kind != "put" {
-		return 0
-	}
-	return min(time.Duration(c.bytes)*time.Second/slowestLink, answer, c.store.options.Patience/3)
 }
 
 var errStalled = errors.New("the request timed out (bucket.timeout)")

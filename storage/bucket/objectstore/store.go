@@ -90,7 +90,7 @@ type Store struct {
 
 	lastReceived atomic.Pointer[time.Time]   // When any download last made progress.
 	queued       atomic.Pointer[func() bool] // See YieldTo.
-	uploadTime   atomic.Int64                // The sum of linkTime over the attempts in progress.
+	uploadTime   atomic.Int64                // See linkShare.
 }
 
 // New returns a store over c. reg may be nil.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -96,4 +97,36 @@ func TestUploadsThatSucceedInTurnSucceedTogether(t *testing.T) {
 			uploads.Wait()
 		})
 	}
+}
+
+// deadConnection hangs in the first attempt to upload "dead". Other uploads take a little longer than that has for a response.
+type deadConnection struct {
+	*scripted
+	hasHung *atomic.Bool
+}
+
+func (d deadConnection) Put(ctx context.Context, name string, _ Body) error {
+	switch {
+	case name != "dead":
+		return work.Sleep(ctx, answer+2*time.Second)
+	case !d.hasHung.Swap(true):
+		<-ctx.Done()
+	}
+	return ctx.Err()
+}
+
+func TestAHungUploadBesideOthersIsRetried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 200 << 10
+		s := newStore(t, deadConnection{newScripted(), new(atomic.Bool)})
+		var uploads sync.WaitGroup
+		for _, name := range []string{"dead", "a", "b", "c", "d"} {
+			uploads.Go(func() {
+				if err := s.Put(t.Context(), name, bytes.NewReader(make([]byte, size)), size); err != nil {
+					t.Errorf("%s: %v", name, err)
+				}
+			})
+		}
+		uploads.Wait()
+	})
 }
