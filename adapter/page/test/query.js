@@ -142,7 +142,7 @@ visit('mistakes and empty answers are said', 'query', async (page) => {
   await write(page, 'rate(http_requests_total)');
   await page.getByRole('alert').getByText(/expected type range vector/).waitFor();
   await write(page, 'no_such_metric');
-  await page.getByText('There is no metric named no_such_metric.').waitFor();
+  await page.getByText('No metric named no_such_metric has samples').waitFor();
   await write(page, 'rate(memory_used_bytes[5m])');
   await page.getByText(/metric might not be a counter/).waitFor();
 }, { allowed: ['400 (Bad Request)'] });
